@@ -1,6 +1,7 @@
 import { type Client, ClientError, connect } from '../../client/client.ts';
 import { parseTargets, type Targets } from '../../client/connection/addresses.ts';
 import type { ReplyTo } from '../../client/connection/call.ts';
+import { withAnySignal } from '../../client/connection/signals.ts';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
@@ -17,7 +18,7 @@ import {
 } from './command-spec.ts';
 import { defaultAddresses } from './lab-addresses.ts';
 import { endWithNpm } from './npm.ts';
-import { exitOnOutputError, print, printError } from './output.ts';
+import { closedPipeSignal, exitOnOutputError, print, printError } from './output.ts';
 import { handleSignals, STOP_SIGNALS } from './signals.ts';
 
 const SESSION_TTL_SECONDS = 60;
@@ -198,6 +199,14 @@ export async function runUntilStopped<T>(
   } finally {
     stopHandling();
   }
+}
+
+/** Like `runUntilStopped`, for work that only serves the reader of its output. A closed pipe stops it too. */
+export function streamUntilStopped<T>(
+  context: CommandContext,
+  work: (stopSignal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  return runUntilStopped(context, stopSignal => withAnySignal([stopSignal, closedPipeSignal()], work));
 }
 
 export function whenAborted(signal: AbortSignal): Promise<void> {

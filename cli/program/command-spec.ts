@@ -85,6 +85,8 @@ export interface Command<Declared extends Flags = Flags> {
   readonly hasSecretArgument?: true;
   /** False if the invocation touches only files and so needs no login. Default: true. */
   contactsNode?(invocation: Invocation<Declared>): boolean;
+  /** True if the invocation only prints what it reads, so that a closed pipe may end it. Any other one finishes. */
+  isListing?(invocation: Invocation<Declared>): boolean;
   /** Resolves with the exit status (see `EXIT_STATUS_HELP`). */
   run(invocation: Invocation<Declared>): Promise<number>;
 }

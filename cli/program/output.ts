@@ -1,3 +1,4 @@
+import { onAbort } from '../../client/connection/signals.ts';
 import { describeSystemError } from '../../src/files/system-errors.ts';
 import { escapeControls, escapeInvisible } from '../../src/wire/text.ts';
 import { alignColumns } from './layout.ts';
@@ -21,12 +22,47 @@ export function print(line: string): Promise<void> {
   return write(`${line}\n`);
 }
 
-/** Prints text or bytes unchanged. A failure is left to `exitOnOutputError`. */
+/** Prints text or bytes unchanged, or discards them after a closed pipe. A failure is left to `exitOnOutputError`. */
 export async function write(text: string | Uint8Array): Promise<void> {
   const stdout: NodeJS.WritableStream = process.stdout;
+  if (closedPipes.get(stdout)?.signal.aborted) return;
   const hasRoom = stdout.write(text);
   if (stdout instanceof QueuedStream) await stdout.waitForRoom();
-  else if (!hasRoom) await new Promise(resolve => stdout.once('drain', resolve));
+  else if (!hasRoom) await waitForDrain(stdout);
+}
+
+/** No `drain` follows a closed pipe. */
+function waitForDrain(stdout: NodeJS.WritableStream): Promise<void> {
+  return new Promise(resolve => {
+    const stopListening = onAbort(closedPipeSignal(), resolve);
+    stdout.once('drain', () => {
+      stopListening();
+      resolve();
+    });
+  });
+}
+
+const closedPipes = new WeakMap<NodeJS.WritableStream, AbortController>();
+
+function closedPipeOf(stdout: NodeJS.WritableStream): AbortController {
+  const controller = closedPipes.get(stdout) ?? new AbortController();
+  closedPipes.set(stdout, controller);
+  return controller;
+}
+
+/** Aborted when a write has found that the reader of standard output is gone. A stream, such as `watch`, then ends. */
+export function closedPipeSignal(): AbortSignal {
+  return closedPipeOf(process.stdout).signal;
+}
+
+/** For a listing that has its process to itself. Nothing else is lost if it does not finish. */
+export function exitOnClosedPipe(): void {
+  onAbort(closedPipeSignal(), () => void exitAfterOutput(0));
+}
+
+/** Windows reports EOF before Node 22. */
+export function isClosedPipe({ code }: NodeJS.ErrnoException): boolean {
+  return code === 'EPIPE' || code === 'EOF';
 }
 
 /** The errors of `printLogLine`. A stream passes an error to the callback of the write before it emits it. */
@@ -88,11 +124,12 @@ export function ignoreWriteErrors(...streams: readonly NodeJS.WritableStream[]):
 const EXIT_OUTPUT_FAILED = 3;
 
 /**
- * Exits when data cannot be written. A closed pipe (`| head -1`) is not an error; any other cause is printed. The
- * request itself may have succeeded. The loss of a log line only gets a warning, once.
+ * Prints the cause and exits when data cannot be written. The request itself may have succeeded. A closed pipe
+ * (`| head -1`) is not an error, and the command goes on. The loss of a log line only gets a warning, once.
  */
 export function exitOnOutputError(): void {
   if (process.stdout.listenerCount('error') > 0) return;
+  const closedPipe = closedPipeOf(process.stdout);
   let hasWarned = false;
   let isExiting = false;
   const onLogError = ({ code }: NodeJS.ErrnoException) => {
@@ -101,11 +138,11 @@ export function exitOnOutputError(): void {
     hasWarned = true;
   };
   const onDataError = (error: NodeJS.ErrnoException) => {
-    if (isExiting) return;
+    if (isClosedPipe(error)) closedPipe.abort();
+    if (isExiting || closedPipe.signal.aborted) return;
     isExiting = true;
-    const isClosed = error.code === 'EPIPE' || error.code === 'EOF'; // EOF: Windows, before Node 22
-    if (!isClosed) printError(describeSystemError(error, 'standard output'));
-    void exitAfterOutput(isClosed ? 0 : EXIT_OUTPUT_FAILED);
+    printError(describeSystemError(error, 'standard output'));
+    void exitAfterOutput(EXIT_OUTPUT_FAILED);
   };
   process.stdout.on('logError', onLogError);
   process.stdout.on('error', error => (logLineErrors.has(error) ? onLogError(error) : onDataError(error)));

@@ -7,7 +7,14 @@ import { CLIENT_FLAGS, type Command, type Invocation } from './command-spec.ts';
 import { errorPrefixOf, reportError } from './error-report.ts';
 import { commandHelp } from './help.ts';
 import { applyLogin } from './login.ts';
-import { exitOnOutputError, ignoreWriteErrors, print, printError, quoteIfNeeded } from './output.ts';
+import {
+  exitOnClosedPipe,
+  exitOnOutputError,
+  ignoreWriteErrors,
+  print,
+  printError,
+  quoteIfNeeded,
+} from './output.ts';
 import { findGitBashMangledArg } from './windows.ts';
 
 /** Runs one command, whose name is the first argument. */
@@ -52,6 +59,7 @@ export async function runCommand(command: Command, args: readonly string[]): Pro
     if (wantsHelp(args)) return await printAndSucceed(commandHelp(command));
     const invocation = parseInvocation(command, args);
     errorPrefix = errorPrefixOf(command, invocation);
+    if (command.isListing?.(invocation)) exitOnClosedPipe();
     // For `serve`, the same options name the server's certificate.
     if (command.flags['tls-ca'] !== undefined && command.name !== 'serve') applyTlsFlags(invocation);
     if (hasLoginUser(command, invocation) && command.contactsNode?.(invocation) !== false)

@@ -36,6 +36,7 @@ no changes.
     json: { type: 'boolean', about: 'print a JSON object for each change' },
   },
   arity: [0, 1],
+  isListing: () => true,
   async perform(invocation, { client, signal }) {
     const [prefix = ''] = invocation.args;
     const { since, from, json, quiet } = invocation.flags;

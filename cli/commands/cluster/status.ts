@@ -8,7 +8,7 @@ import { sleep } from '../../program/clock.ts';
 import { type CommandContext, clientCommand, sendRequest } from '../../program/command-context.ts';
 import { reportError } from '../../program/error-report.ts';
 import { alignColumns } from '../../program/layout.ts';
-import { colourise, print } from '../../program/output.ts';
+import { closedPipeSignal, colourise, print } from '../../program/output.ts';
 
 const WATCH_INTERVAL_MS = 1_000;
 const NUMERIC_COLUMNS: ReadonlySet<number> = new Set([3, 4, 5, 6, 8]);
@@ -66,9 +66,11 @@ async function watchStatus(context: CommandContext): Promise<number> {
   const stopController = new AbortController();
   const requestStop = () => stopController.abort();
   if (!context.isPrompt) process.once('SIGINT', requestStop);
-  const signal = context.signal
-    ? AbortSignal.any([context.signal, stopController.signal])
-    : stopController.signal;
+  const signal = AbortSignal.any([
+    stopController.signal,
+    closedPipeSignal(),
+    ...(context.signal ? [context.signal] : []),
+  ]);
   const clearScreen = process.stdout.isTTY ? '\u001b[H\u001b[2J' : '';
   let exitCode = 0;
   while (!signal.aborted) {

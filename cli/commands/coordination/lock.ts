@@ -16,7 +16,7 @@ import {
   whenAborted,
 } from '../../program/command-context.ts';
 import { type Flag, type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
-import { print, printError, quoteIfNeeded } from '../../program/output.ts';
+import { closedPipeSignal, print, printError, quoteIfNeeded } from '../../program/output.ts';
 import { reserveChildSignals, stopBySignal } from '../../program/signals.ts';
 import { parseSeconds } from '../../program/times.ts';
 
@@ -315,7 +315,7 @@ The exit status is 3 if leadership is lost because the lease could not be renewe
       const confirmation = `${quoteIfNeeded(value)} leads ${quoteIfNeeded(name)}, fence ${fence}`;
       if (invocation.flags.json) await print(JSON.stringify({ name, value, key, fence }));
       else await printConfirmation(invocation, confirmation);
-      await whenAborted(AbortSignal.any([stopSignal, lost]));
+      await whenAborted(AbortSignal.any([stopSignal, lost, closedPipeSignal()]));
       await leadership.resign().catch(() => {});
       if (!lost.aborted) return 0;
       printError(`elect ${quoteIfNeeded(name)}: the leadership is lost (${abortReason(lost)})`);

@@ -14,6 +14,7 @@ import {
   rejectAtPrompt,
   reportNoResult,
   runUntilStopped,
+  streamUntilStopped,
   whenAborted,
 } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
@@ -308,7 +309,7 @@ instance is registered ("up" and the same fields) or removed ("down" and its id)
       return listServices(invocation, context);
     }
     if (watch)
-      return runUntilStopped(context, stopSignal =>
+      return streamUntilStopped(context, stopSignal =>
         watchInstances(context.client, service, Boolean(json), stopSignal),
       );
     const serviceList = context.client.services(service, ENDING_FOR_RESTART);

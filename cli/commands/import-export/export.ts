@@ -112,6 +112,7 @@ To copy keys between environments, use raftline promote. To undo changes, use ra
   raftline export /app/ --to settings/ --prune && git -C settings/ commit -a -m 'as it is now'`,
   flags: EXPORT_FLAGS,
   arity: [0, 1],
+  isListing: ({ flags }) => flags.to === undefined,
   async perform(invocation, { client, signal }) {
     const options = { signal, ...WITH_OUTLINES };
     const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');

@@ -408,6 +408,7 @@ Outlines, the keys that record the types of a document, are listed only without 
     stale: STALE_FLAG,
   },
   arity: [0, 1],
+  isListing: () => true,
   async perform(invocation, context) {
     const [prefix = ''] = invocation.args;
     const { depth, values, stale, json } = invocation.flags;

@@ -106,7 +106,7 @@ export class RenderLoop {
   #describeWriteError(error: unknown): Problem {
     const { subject, out } = this.#options;
     if (error instanceof UsageError) return { message: error.message, status: 2, needsRepair: true };
-    // With `--out /dev/stdout`, a closed pipe ends the command, as it does for all data.
+    // With `--out /dev/stdout`, a closed pipe ends the command, as it ends every stream.
     if (!isSystemError(error) || error.code === 'EPIPE') throw error;
     // The error may name a temporary file, and would then look new each time.
     error.path = error.code === 'ENOENT' ? dirname(out) : out;

@@ -201,7 +201,7 @@ async function writeOutput(
     saveCache();
     if (out === undefined) report(standardOutputCheck()(decryptedKeys));
     if (out === undefined) await write(content);
-    else await writeToDevice(out, content);
+    else await writeToDevice(out, content, { isStream: watch === true });
     return { status: 0, isReplaced: false };
   }
   const name = quoteIfNeeded(out);

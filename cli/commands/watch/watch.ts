@@ -9,7 +9,7 @@ import {
   clientCommand,
   rejectAtPrompt,
   reportNoResult,
-  runUntilStopped,
+  streamUntilStopped,
   whenAborted,
 } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
@@ -72,7 +72,7 @@ has more on acting on changes.
     if (!hasCommand && invocation.flags.settle !== undefined)
       throw new UsageError('watch: --settle requires a command after --');
     if (hasCommand) rejectAtPrompt('watch', context);
-    return runUntilStopped(context, async signal => {
+    return streamUntilStopped(context, async signal => {
       try {
         if (hasCommand) return await runOnChanges(prefix ?? '', invocation, context, signal);
         if (cluster) await watchCluster(invocation, context, signal);
@@ -144,6 +144,7 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
     json: { type: 'boolean', about: 'print a JSON object for each change, with the previous value' },
   },
   arity: [1, 1],
+  isListing: () => true,
   async perform(invocation, { client, signal }) {
     const [key = ''] = invocation.args;
     const { from = 1, who, json } = invocation.flags;
