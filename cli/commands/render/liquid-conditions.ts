@@ -6,21 +6,33 @@ import {
   CaseTag,
   type Context,
   defaultOperators,
-  type FilterImplOptions,
   IfTag,
   type Liquid,
   type Operators,
+  toValue,
   toValueSync,
   UnlessTag,
-  type Value,
+  Value,
 } from 'liquidjs';
+import { listOf, wrapFilter } from './liquid-filters.ts';
 
 const DECIMAL = /^[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?$/i;
 const INTEGER = /^-?\d+$/;
 const BOOLEAN = /^(?:true|false)$/i;
 
-/** The filters that select items whose property equals an argument. */
-const MATCHING_FILTERS = ['where', 'reject', 'has', 'find', 'find_index'];
+type Test = (value: unknown) => boolean;
+
+/** The filters that select items by a property. With the suffix `_exp`, each selects them by an expression. */
+const SELECTING_FILTERS: Readonly<Record<string, (items: unknown[], holds: Test) => unknown>> = {
+  where: (items, holds) => items.filter(holds),
+  reject: (items, holds) => items.filter(item => !holds(item)),
+  has: (items, holds) => items.some(holds),
+  find: (items, holds) => items.find(holds),
+  find_index(items, holds) {
+    const index = items.findIndex(holds);
+    return index === -1 ? undefined : index;
+  },
+};
 
 type Operands = readonly [left: unknown, right: unknown];
 
@@ -29,7 +41,11 @@ function asBoolean(value: unknown): unknown {
   return typeof value === 'string' && BOOLEAN.test(value) ? value.toLowerCase() === 'true' : value;
 }
 
-function isNumeric(value: unknown): boolean {
+function isTrue(value: unknown): boolean {
+  return (asBoolean(toValue(value)) ?? false) !== false;
+}
+
+export function isNumeric(value: unknown): boolean {
   return typeof value === 'string'
     ? DECIMAL.test(value)
     : typeof value === 'number' || typeof value === 'bigint';
@@ -85,15 +101,19 @@ export const OPERATORS: Operators = {
 };
 
 /** Liquid lets an object with these five methods decide what it equals. */
-function comparable(value: unknown): object {
+function comparable(equals: Test): object {
   const isOrdered = () => false;
   return {
-    equals: (other: unknown) => areEqual(value, other),
+    equals,
     gt: isOrdered,
     geq: isOrdered,
     lt: isOrdered,
     leq: isOrdered,
   };
+}
+
+function equalTo(value: unknown): object {
+  return comparable(other => areEqual(value, other));
 }
 
 function convertResult(expression: Value, convert: (result: unknown) => unknown): void {
@@ -121,14 +141,24 @@ export function registerConditions(engine: Liquid): void {
     class extends CaseTag {
       constructor(...parts: ConstructorParameters<typeof CaseTag>) {
         super(...parts);
-        convertResult(this.value, comparable);
+        convertResult(this.value, equalTo);
       }
     },
   );
-  for (const name of MATCHING_FILTERS) {
-    const filter = engine.filters[name] as Extract<FilterImplOptions, CallableFunction>;
-    engine.registerFilter(name, function (items: unknown, property: unknown, expected: unknown) {
-      return filter.call(this, items, property, expected === undefined ? undefined : comparable(expected));
+  for (const [name, select] of Object.entries(SELECTING_FILTERS)) {
+    wrapFilter(engine, name, (filter, [items, property, expected]) =>
+      filter(items, property, expected === undefined ? comparable(isTrue) : equalTo(expected)),
+    );
+    engine.registerFilter(`${name}_exp`, function (items: unknown, variable: string, expression: string) {
+      const condition = new Value(expression, engine);
+      return select(listOf(items), item => {
+        this.context.push({ [variable]: item });
+        try {
+          return isTrue(toValueSync(condition.value(this.context)));
+        } finally {
+          this.context.pop();
+        }
+      });
     });
   }
 }

@@ -2,19 +2,11 @@
 import { isUtf8 } from 'node:buffer';
 // LiquidJS interprets templates. Most other libraries compile them to JavaScript, which would let a template's author
 // run arbitrary code here. LiquidJS is well maintained, and only its CLI uses its single dependency.
-import {
-  Context,
-  Drop,
-  defaultOptions,
-  type FilterImplOptions,
-  type ForTag,
-  Liquid,
-  type Template,
-  tags,
-  toValue,
-} from 'liquidjs';
-import { OPERATORS, registerConditions } from './liquid-conditions.ts';
+import { Context, Drop, defaultOptions, type ForTag, Liquid, type Template, tags, toValue } from 'liquidjs';
+import { isNumeric, OPERATORS, registerConditions } from './liquid-conditions.ts';
+import { listOf, wrapFilter } from './liquid-filters.ts';
 import { formatJson, parseJson } from './liquid-json.ts';
+import { registerNumberFilters } from './liquid-numbers.ts';
 
 /** The most items of a range, or characters of a text, that one step of a template may create. */
 const MAX_STEP_SIZE = 20_000_000;
@@ -24,11 +16,13 @@ const TEXT_FILTERS = `
   append prepend capitalize downcase upcase slugify truncate truncatewords split
   remove remove_first remove_last replace replace_first replace_last
   strip lstrip rstrip strip_newlines strip_html squish normalize_whitespace newline_to_br
-  escape escape_once xml_escape cgi_escape uri_escape url_encode url_decode base64_encode base64_decode`
+  escape escape_once xml_escape cgi_escape uri_escape url_encode url_decode base64_encode base64_decode
+  sha256 hmac_sha256 number_of_words`
   .trim()
   .split(/\s+/);
 
-type Filter = Extract<FilterImplOptions, CallableFunction>;
+/** The filters that make a text of each item of a list. */
+const JOINING_FILTERS = ['join', 'array_to_sentence_string'];
 
 /** `root` is the directory of included files. */
 export function createLiquid(root: string, readFile: (path: string) => string): Liquid {
@@ -45,32 +39,66 @@ export function createLiquid(root: string, readFile: (path: string) => string): 
     fs: { ...defaultOptions.fs, readFileSync: readFile },
   });
   registerConditions(engine);
+  registerNumberFilters(engine);
   for (const name of ['for', 'tablerow', 'render', 'include'])
     engine.registerTag(name, withFilterRejection(tags[name] as TagClass));
   engine.registerFilter('parse_json', (text: unknown) => parseJson(String(text)));
-  for (const name of ['json', 'jsonify', 'inspect']) engine.registerFilter(name, formatJson);
+  for (const name of ['json', 'jsonify', 'inspect'])
+    engine.registerFilter(name, (value: unknown, indent?: number | string) =>
+      formatJson(value, isNumeric(indent) ? Number(indent) : indent),
+    );
   // The built-in one would bypass `assertPrintable`.
   engine.registerFilter('raw', (value: unknown) => value);
-  const decodeBase64 = engine.filters.base64_decode as Filter;
-  engine.registerFilter('base64_decode', function (encoded: unknown) {
-    const text = decodeBase64.call(this, encoded);
+  wrapFilter(engine, 'base64_decode', (decode, [encoded]) => {
+    const text = decode(encoded);
     if (isUtf8(Buffer.from(String(toValue(encoded) ?? ''), 'base64'))) return text;
     throw new Error(
       'base64_decode gives bytes that are not text: store them with set --bytes, and render with --bytes',
     );
   });
-  for (const name of TEXT_FILTERS) {
-    const filter = engine.filters[name] as Filter;
-    engine.registerFilter(name, function (...inputs) {
-      for (const input of inputs) assertPrintable(input);
-      return filter.apply(this, inputs);
-    });
-  }
+  for (const name of TEXT_FILTERS)
+    wrapFilter(engine, name, (filter, inputs) => filter(...inputs.map(assertPrintable)));
+  for (const name of JOINING_FILTERS)
+    wrapFilter(engine, name, (filter, [items, ...rest]) =>
+      filter(listOf(items).map(assertPrintable), ...rest.map(assertPrintable)),
+    );
   return engine;
 }
 
 export function renderLiquid(engine: Liquid, template: Template[]): string {
   return engine.renderSync(template, new TemplateContext(engine));
+}
+
+/**
+ * Runs a template only for the keys that it asks for, while some are still loading. Such a key reads as an empty text,
+ * so a statement may fail. Only that statement is skipped, and those that use its variable. Otherwise the keys would
+ * load one after the other.
+ */
+export function exploreLiquid(engine: Liquid, template: Template[]): void {
+  const { renderer } = engine;
+  const { renderTemplates } = renderer;
+  renderer.renderTemplates = function* (statements, context, emitter) {
+    let captured = '';
+    for (const statement of statements) {
+      try {
+        const text = yield renderTemplates.call(renderer, [statement], context, emitter);
+        if (emitter === undefined) captured += text;
+      } catch (error) {
+        // Liquid calls a variable that is a function. An undefined one would let `if` guess a branch.
+        for (const { content } of statement.localScope?.() ?? [])
+          Reflect.set(context.bottom(), content, () => {
+            throw error;
+          });
+      }
+      if (context.breakCalled || context.continueCalled) break;
+    }
+    return captured;
+  };
+  try {
+    renderLiquid(engine, template);
+  } finally {
+    renderer.renderTemplates = renderTemplates;
+  }
 }
 
 class TemplateContext extends Context {

@@ -14,7 +14,7 @@ import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { decodeBinaryValue, isDataUrl } from '../../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { formatCount, printError, quoteIfNeeded } from '../../program/output.ts';
-import { createLiquid, renderLiquid } from './liquid.ts';
+import { createLiquid, exploreLiquid, renderLiquid } from './liquid.ts';
 import { mayBeSensitive, type PolicyNotes } from './render-policies.ts';
 import type { Problem, Renderer, RendererOptions, Rendering } from './renderer.ts';
 import type { ServiceLists } from './service-lists.ts';
@@ -61,7 +61,7 @@ const HINTS: readonly (readonly [message: RegExp, hint: string])[] = [
   [/^invalid value expression/, '; write a key in plain quotes: {{ "/app/db" | key }}'],
   [
     /^Cannot convert a BigInt/,
-    '; a calculation would round an integer above 2^53: to allow that, add | to_integer first',
+    '; this would round an integer above 2^53: to allow that, add | to_integer first',
   ],
 ];
 
@@ -92,6 +92,8 @@ export class TemplateRenderer implements Renderer {
   #secrets: Secret[] = [];
   /** The registered instances of each service that the current pass has read. */
   #instances = new Map<string, readonly Instance[]>();
+  /** Whether the current pass has asked for a key that is still loading. */
+  #isLoading = false;
   #hasWarnedOfDataUrls = false;
   readonly #files = new Set<string>();
 
@@ -165,9 +167,11 @@ export class TemplateRenderer implements Renderer {
     this.#entries = new Set();
     this.#secrets = [];
     this.#instances = new Map();
+    this.#isLoading = false;
     try {
       return { text: renderLiquid(this.#engine, template) };
     } catch (error) {
+      if (this.#isLoading) exploreLiquid(this.#engine, template);
       return { error };
     }
   }
@@ -202,6 +206,7 @@ export class TemplateRenderer implements Renderer {
   #read(target: WatchTarget): Entry[] | undefined {
     this.#targets.push(target);
     const entries = this.#entriesOf(target);
+    this.#isLoading ||= entries === undefined;
     for (const entry of entries?.values() ?? []) {
       const { key, value } = entry;
       this.#entries.add(entry);

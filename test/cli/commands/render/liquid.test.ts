@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { createLiquid, renderLiquid } from '../../../../cli/commands/render/liquid.ts';
+import { createLiquid, exploreLiquid, renderLiquid } from '../../../../cli/commands/render/liquid.ts';
+import { TemplateRenderer } from '../../../../cli/commands/render/template-renderer.ts';
 import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -103,13 +104,148 @@ describe('a condition in a template', () => {
     const hosts = '[{"name":"a","up":"true"},{"name":"b","up":"false"},{"name":"c","up":null}]';
     expect(
       renderWith(hosts, '{{ data | where: "up", true | map: "name" }} {{ data | where: "up" | size }}'),
-    ).to.equal('a 2');
+    ).to.equal('a 1');
+  });
+
+  it('decides each filter that selects items, by a property or by an expression', () => {
+    const items = JSON.stringify(
+      ['false', 'False', false, null, 'true', 'off', '', 0, true].map((up, id) => ({ id, up })),
+    );
+    const expected = { where: '4,5,6,7,8', reject: '0,1,2,3', find: '4', has: 'true', find_index: '4' };
+    for (const [name, result] of Object.entries(expected))
+      for (const filter of [`${name}: "up"`, `${name}_exp: "item", "item.up"`]) {
+        const print = /has|index/.test(name) ? '' : '| map: "id" | join: ","';
+        expect(renderWith(items, `{{ data | ${filter} ${print} }}`), filter).to.equal(result);
+      }
+    expect(
+      renderWith(
+        '["false"]',
+        '{{ data | has_exp: "x", "x" }} {{ data | find_index_exp: "x", "x" | default: "none" }}',
+      ),
+    ).to.equal('false none');
+    expect(renderWith('["9","10"]', `{{ data | where_exp: "x", "x > '9'" }}`)).to.equal('10');
   });
 
   it('leaves the text as it is for default, json, slice and size', () => {
     expect(
       render('{{ "false" | default: "x" }} {{ "false" | json }} {{ "10" | slice: 0 }} {{ "false" | size }}'),
     ).to.equal('false "false" 1 5');
+  });
+});
+
+describe('a number in a template', () => {
+  /** Each place where a filter takes a number, with its result if N is 2. */
+  // biome-ignore format: a table
+  const USES = {
+    'N | plus: 1': '3', '1 | plus: N': '3', 'N | minus: 1': '1', '1 | minus: N': '-1', 'N | times: 3': '6',
+    '3 | times: N': '6', 'N | divided_by: 4': '0.5', '5 | divided_by: N, true': '2', 'N | modulo: 3': '2',
+    '-3 | modulo: N': '1', 'N | at_least: 1': '2', '1 | at_least: N': '2', 'N | at_most: 3': '2', '3 | at_most: N': '2',
+    'N | round': '2', '1.234 | round: N': '1.23', 'N | abs': '2', 'N | ceil': '2', 'N | floor': '2',
+    'N | to_integer': '2', '"abcdefghij" | slice: N, 3': 'cde', '"abcdefghij" | slice: 1, N': 'bc',
+    '"a,b,c,d,e,f" | split: "," | slice: N, N | join': 'c d', '"abc" | sample: N | size': '2',
+    '"abcd" | truncate: N, ""': 'ab', '"a b c" | truncatewords: N': 'a b...', '1 | push: N | sum': '3',
+  };
+  const use = (expression: string, value: unknown) =>
+    renderWith(JSON.stringify(value), `{{ ${expression.replaceAll('N', 'data')} }}`);
+
+  it('may be a stored text, in every filter that takes one', () => {
+    for (const [expression, result] of Object.entries(USES))
+      for (const value of [2, '2', '2.0\u0020']) expect(use(expression, value), expression).to.equal(result);
+    expect(renderWith('[1]', '{{ data | json: "1" }}{{ data | json: "\t" }}')).to.equal('[\n 1\n][\n\t1\n]');
+  });
+
+  slow.it('cannot be anything else, and the error does not quote the value', () => {
+    for (const expression of Object.keys(USES))
+      for (const value of ['512m', '', ' ', '1,000', 'Infinity', '1e999', true, [1, 2], {}])
+        expect(() => use(expression, value), `${expression} with ${value}`).to.throw(
+          /^(?!.*512m).*(needs a number|cannot render)/,
+        );
+    expect(() => render('{{ nil | plus: 1 }}')).to.throw('plus needs a number');
+  });
+
+  it('is rounded only by to_integer, if it is an integer', () => {
+    for (const expression of Object.keys(USES).filter(text => !text.includes('to_integer')))
+      expect(() => use(expression, '9007199254740993'), expression).to.throw('2^53');
+    expect(use('N | to_integer | divided_by: 1024', '9007199254740993')).to.equal('8796093022208');
+    const results = [
+      'N | plus: 2',
+      '-2 | minus: N',
+      'N | times: N',
+      '-1 | modulo: N',
+      '2 | push: N | sum',
+      '2 | modulo: N',
+    ];
+    expect(results.map(expression => use(expression, '9007199254740991'))).to.deep.equal([
+      '9007199254740993',
+      '-9007199254740993',
+      '81129638414606663681390495662081',
+      '9007199254740990',
+      '9007199254740993',
+      '2',
+    ]);
+    expect(() => use('N | times: 3 | plus: 1', '9007199254740991')).to.throw('2^53');
+  });
+
+  it('is finite', () => {
+    for (const expression of [
+      '8 | divided_by: N',
+      'N | divided_by: N',
+      '8 | modulo: N',
+      '"1e308" | times: 10',
+      '8 | plus',
+    ])
+      expect(() => use(expression, '0'), expression).to.throw('no finite number');
+  });
+
+  it('orders a list in sort, unless another value is no number', () => {
+    const sorted = (items: unknown[]) => use('N | sort | join', items);
+    expect(sorted(['10', 9, '-1.5', '1e2', '+8'])).to.equal('-1.5 +8 9 10 1e2');
+    expect(sorted(['9007199254740993', '9007199254740992'])).to.equal('9007199254740992 9007199254740993');
+    expect(sorted(['9', '10', 'a'])).to.equal('10 9 a');
+    const items = [
+      { id: 'a' },
+      { id: 'b', in: { n: '10' } },
+      { id: 'c', in: { n: '9' } },
+      { id: 'd', in: { n: 9 } },
+    ];
+    expect(use('N | sort: "in.n" | map: "id" | join', items)).to.equal('c d b a');
+    expect(use('N | sum: "in.n"', items)).to.equal('28');
+  });
+});
+
+describe('a template whose keys are still loading', () => {
+  function keysAskedBy(template: string): string[] {
+    const [engine, keys] = [createLiquid('.', () => ''), [] as string[]];
+    engine.registerFilter('key', (key: string) => {
+      keys.push(key);
+      return '';
+    });
+    const parsed = engine.parse(template);
+    exploreLiquid(engine, parsed);
+    const asked = [...keys];
+    expect(() => renderLiquid(engine, parsed), 'a later rendering').to.throw();
+    return asked;
+  }
+
+  it('asks for the keys after any error', () => {
+    for (const failing of [
+      '{{ "a" | key | times: 2 }}',
+      '{{ "a" | key | size | modulo: 0 }}',
+      '{% assign a = "a" | key | parse_json %}{{ a.port }}',
+      '{% assign a = "a" | key %}{{ a.port }}',
+    ])
+      expect(keysAskedBy(`${failing}{{ "b" | key }}`), failing).to.deep.equal(['a', 'b']);
+    const loop =
+      '{% for i in (1..3) %}{% capture k %}k{{ i }}{% endcapture %}{{ k | key | abs }}{% if i == 2 %}{% break %}{% endif %}{% endfor %}';
+    expect(keysAskedBy(loop)).to.deep.equal(['k1', 'k2']);
+  });
+
+  it('asks for none that depends on a failed statement', () => {
+    const uses =
+      '{{ "b" | append: a | key }}{% if a.tls %}{{ "c" | key }}{% else %}{{ "d" | key }}{% endif %}';
+    expect(
+      keysAskedBy(`{% assign a = "a" | key | parse_json %}${uses}{% assign a = "e" %}{{ a | key }}`),
+    ).to.deep.equal(['a', 'e']);
   });
 });
 
@@ -160,6 +296,13 @@ describe('a template stops rather than', () => {
     expect(renderWith('[80]', '{{ "port " | append: data | append: nil | append: 1 }}')).to.equal('port 801');
   });
 
+  it('join objects or lists', () => {
+    for (const filter of ['join', 'array_to_sentence_string']) {
+      expect(() => renderWith('[{"a":1}]', `{{ data | ${filter} }}`), filter).to.throw('add | json');
+      expect(() => renderWith('[[1,2],3]', `{{ data | ${filter} }}`), filter).to.throw('add | join');
+    }
+  });
+
   it('decode bytes that are not text', () => {
     expect(() => render('{{ "/v8=" | base64_decode }}')).to.throw('not text');
     expect(render('{{ "grüß" | base64_encode | base64_decode }}')).to.equal('grüß');
@@ -194,6 +337,30 @@ describe(
         status: 0,
         out: 'quiet fits',
       });
+    });
+
+    it('names the line of a text that is no number', async () => {
+      await cluster.set('n1', '/heap', '256m');
+      const { status, out, err } = await cluster.run(
+        'render',
+        cluster.write('t.liquid', '\n{{ "/heap" | key | times: 2 }}'),
+      );
+      expect({ status, out }).to.deep.equal({ status: 2, out: '' });
+      expect(err).to.match(/line 2.*times needs a number/);
+    });
+
+    it('asks for the keys of all calculations in its first pass', async () => {
+      const asked = new Set<unknown>();
+      const view = {
+        async load(reader: (entriesOf: (target: { key: string }) => void) => unknown) {
+          reader(({ key }) => void asked.add(key));
+          throw new Error('still loading');
+        },
+      };
+      const path = cluster.write('t.liquid', '{{ "/a" | key | times: 2 }}{{ "/b" | key | times: 2 }}');
+      const renderer = new TemplateRenderer(path, view as never, { onRead() {} } as never);
+      expect(await renderer.render().catch(String)).to.include('still loading');
+      expect([...asked]).to.deep.equal(['/a', '/b']);
     });
 
     it('stops rather than round a large integer in a calculation', async () => {
