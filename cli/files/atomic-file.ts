@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import {
+  chmodSync,
   closeSync,
   constants,
   fchmodSync,
@@ -47,7 +48,7 @@ interface CommitOptions {
   readonly path?: string | undefined;
 }
 
-interface AtomicFileOptions {
+export interface AtomicFileOptions {
   /**
    * Whether to overwrite in place a file that cannot be replaced, such as a single-file container mount or a file in a
    * read-only directory. Readers may then see partial content, and a full disk loses the old content.
@@ -59,7 +60,9 @@ interface AtomicFileOptions {
    */
   readonly keepsExtension?: boolean;
   /** For `stageIfChanged`: whether a new file gets mode 600. An existing file keeps its mode. */
-  readonly isPrivate?: boolean;
+  readonly isPrivate?: boolean | undefined;
+  /** For `stageIfChanged`: the mode of a new or an existing file, whatever the umask. */
+  readonly exactMode?: number | undefined;
 }
 
 /**
@@ -82,6 +85,7 @@ export class AtomicFile {
   };
   /** The former owner and group, if they can no longer read the file as such. */
   #lostReaders: readonly string[] = [];
+  #exactMode: number | undefined;
   #size = 0;
   #isOpen = true;
 
@@ -126,8 +130,14 @@ export class AtomicFile {
     this.#size = 0;
   }
 
+  /** Gives the file this mode, also if it is overwritten in place. */
+  setExactMode(mode: number): void {
+    this.#exactMode = mode;
+    if (this.isInTargetDirectory) fchmodSync(this.#fd, mode);
+  }
+
   /** Copies the mode of another file and, as far as this user is allowed to, its owner and group. */
-  copyOwnerAndMode({ mode, uid, gid }: Stats): void {
+  copyOwnerAndMode({ mode, uid, gid }: Pick<Stats, 'mode' | 'uid' | 'gid'>): void {
     // Only root can give a file away, but any member of a group can give it that group.
     const hasGroup = this.#tryChown(-1, gid);
     const hasOwner = this.#tryChown(uid, -1);
@@ -155,8 +165,7 @@ export class AtomicFile {
     if (!this.#isOpen) return;
     try {
       if (isDurable) fsyncSync(this.#fd);
-      // Avoid `copyFile`: it also sets the mode, which fails if this user may write the file but does not own it.
-      if (!this.#tryRename(path)) writeFileSync(path, readFileSync(this.tempPath), { flush: true });
+      if (!this.#tryRename(path)) this.#overwrite(path);
     } finally {
       this.discard(); // removes nothing after a rename
     }
@@ -165,6 +174,12 @@ export class AtomicFile {
     } catch (error) {
       if (process.platform !== 'win32') throw error; // Windows network drives may not support it
     }
+  }
+
+  #overwrite(path: string): void {
+    if (this.#exactMode !== undefined) ensureMode(path, this.#exactMode);
+    // Avoid `copyFile`: it also sets the mode, which fails if this user may write the file but does not own it.
+    writeFileSync(path, readFileSync(this.tempPath), { flush: true });
   }
 
   /** Renames the temporary file, or returns false if the target must be overwritten in place. */
@@ -190,6 +205,11 @@ export class AtomicFile {
     closeSync(this.#fd);
     rmSync(this.tempPath, { force: true });
   }
+}
+
+/** Only the owner may set a mode, even the one that a file has. */
+function ensureMode(path: string, mode: number): void {
+  if ((statSync(path).mode & 0o7777) !== mode) chmodSync(path, mode);
 }
 
 /** Whether a file exists and this user may write it. */
@@ -236,22 +256,34 @@ function resolveSymlinks(path: string): string {
   return resolveSymlinks(isAbsolute(link) ? link : `${dirname(path)}/${link}`);
 }
 
-/** Stages the new content of a file, or returns undefined if it is unchanged. The file keeps its mode, owner and group. */
+export function hasContent(path: string, content: string | Buffer): boolean {
+  const size = statSync(path, { throwIfNoEntry: false })?.size;
+  return size === Buffer.byteLength(content) && readFileSync(path).equals(Buffer.from(content));
+}
+
+/**
+ * Stages the new content of a file, or returns undefined if it is unchanged. The file keeps its owner and group, and
+ * without `exactMode` its mode.
+ */
 export function stageIfChanged(
   path: string,
   content: string | Buffer,
-  options?: AtomicFileOptions,
+  options: AtomicFileOptions = {},
 ): AtomicFile | undefined {
-  const bytes = Buffer.from(content);
-  const existing = statSync(path, { throwIfNoEntry: false });
-  if (existing !== undefined && existing.size === bytes.length && readFileSync(path).equals(bytes))
+  const { exactMode } = options;
+  if (hasContent(path, content)) {
+    if (exactMode !== undefined) ensureMode(path, exactMode);
     return undefined;
-  // Until it has the old file's mode, the new content is private.
-  const isPrivate = existing !== undefined || options?.isPrivate;
+  }
+  const existing = statSync(path, { throwIfNoEntry: false });
+  // Until it has its final mode, the new content is private.
+  const isPrivate = existing !== undefined || exactMode !== undefined || options.isPrivate;
   const atomicFile = new AtomicFile(path, isPrivate ? FILE_MODE : 0o666, options);
   try {
-    atomicFile.write(bytes);
-    if (existing !== undefined && atomicFile.isInTargetDirectory) atomicFile.copyOwnerAndMode(existing);
+    atomicFile.write(Buffer.from(content));
+    if (existing !== undefined && atomicFile.isInTargetDirectory)
+      atomicFile.copyOwnerAndMode({ ...existing, mode: exactMode ?? existing.mode });
+    if (exactMode !== undefined) atomicFile.setExactMode(exactMode);
     return atomicFile;
   } catch (error) {
     atomicFile.discard();

@@ -1,11 +1,11 @@
-/* Finds out whether other users can read the decrypted values in the file that a shell has created with `>`. */
+/* Finds out whether everybody can read a file that would get a secret. */
 import { constants, fstatSync, type Stats } from 'node:fs';
 import type { Finding } from '../../config/engine/findings.ts';
 
 /** Call it before anything is printed. It returns the check for the empty file, if any, that `>` has opened. */
 export function standardOutputCheck(): (decryptedKeys: readonly string[]) => Finding[] {
   const stats = statStandardOutput();
-  const isExposed = stats !== undefined && isReadable(stats) && stats.size === 0;
+  const isExposed = isPublicFile(stats) && stats?.size === 0;
   return keys => (isExposed && keys.length > 0 ? [{ code: 'readable-file', keys }] : []);
 }
 
@@ -18,7 +18,7 @@ function statStandardOutput(): Stats | undefined {
   }
 }
 
-/** Windows has no modes. */
-function isReadable(stats: Stats): boolean {
-  return process.platform !== 'win32' && stats.isFile() && (stats.mode & constants.S_IROTH) !== 0;
+/** Whether it is a file that everybody can read. Windows has no modes. */
+export function isPublicFile(stats: Stats | undefined): boolean {
+  return process.platform !== 'win32' && stats?.isFile() === true && (stats.mode & constants.S_IROTH) !== 0;
 }

@@ -11,7 +11,6 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
 import type { Timer } from '../../src/ports/clock.ts';
@@ -71,8 +70,6 @@ interface Owner {
 interface Content {
   readonly owner: Owner;
   readonly view: SavedView;
-  /** The outputs of `render --watch` whose hook has failed. Processes may share the file, so each writer keeps them. */
-  readonly dueOutputs?: readonly string[];
 }
 
 /** The state of the file. A `foreign` one is neither read nor replaced. `problem` follows its name in a warning. */
@@ -97,8 +94,6 @@ export class CacheFile {
   /** How many writes have failed in a row. */
   #failures = 0;
   #pending: SavedView | undefined;
-  /** The changes of `dueOutputs` that have yet to be written. */
-  readonly #pendingDue = new Map<string, boolean>();
   #lastWrite: { readonly at: number; readonly sections: SavedView['sections'] } | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -151,18 +146,6 @@ export class CacheFile {
     else if (!isRefresh) this.#timer ??= clock.after(MIN_WRITE_INTERVAL_MS - elapsedMs, () => this.#flush());
   }
 
-  /** Whether the file notes that the hook of an output is due. */
-  isHookDue(output: string): boolean {
-    const state = this.#inspect();
-    return state.is === 'valid' && state.content.dueOutputs?.includes(output) === true;
-  }
-
-  /** Adds or removes that note at once. It cannot be added before the file has a view. */
-  setHookDue(output: string, isDue: boolean): void {
-    this.#pendingDue.set(output, isDue);
-    this.#flush();
-  }
-
   close(): void {
     this.#isClosed = true;
     this.#flush();
@@ -173,13 +156,10 @@ export class CacheFile {
     this.#timer?.stop();
     this.#timer = undefined;
     const view = this.#pending;
-    if (view === undefined && this.#pendingDue.size === 0) return;
-    const problem = this.#write();
-    if (view !== undefined) this.#lastWrite = { at: this.#context.clock.now(), sections: view.sections };
-    if (problem === undefined || this.#isClosed) {
-      this.#pending = undefined;
-      this.#pendingDue.clear();
-    }
+    if (view === undefined) return;
+    const problem = this.#write(view);
+    this.#lastWrite = { at: this.#context.clock.now(), sections: view.sections };
+    if (problem === undefined || this.#isClosed) this.#pending = undefined;
     if (problem !== undefined) this.#retryLater(problem);
     else if (this.#failures > 0) {
       this.#failures = 0;
@@ -197,32 +177,17 @@ export class CacheFile {
   }
 
   /** Returns the problem if the file cannot be replaced at present. */
-  #write(): string | undefined {
+  #write(view: SavedView): string | undefined {
     try {
       for (let attempt = 0; attempt < MAX_WRITE_ATTEMPTS; attempt += 1) {
         const state = this.#inspect();
         if (state.is === 'foreign') return `is ignored, because it ${state.problem}`;
-        const content = this.#contentAfter(state);
-        if (content === undefined || this.#tryWrite(content)) break;
+        if (!this.#mayReplace(state, view) || this.#tryWrite({ owner: this.#owner, view })) break;
       }
       return undefined;
     } catch (error) {
       return `is not updated: ${describeError(error, this.#path)}`;
     }
-  }
-
-  /** The content of the file with the pending changes; undefined if it stays as it is. */
-  #contentAfter(state: FileState): Content | undefined {
-    const saved = state.is === 'valid' ? state.content : undefined;
-    const due = new Set(saved?.dueOutputs);
-    for (const [output, isDue] of this.#pendingDue)
-      if (isDue) due.add(output);
-      else due.delete(output);
-    const notes = due.size > 0 && { dueOutputs: [...due] };
-    const view = this.#pending;
-    if (view !== undefined && this.#mayReplace(state, view)) return { owner: this.#owner, view, ...notes };
-    if (saved === undefined || isDeepStrictEqual([...due], saved.dueOutputs ?? [])) return undefined;
-    return { owner: saved.owner, view: saved.view, ...notes };
   }
 
   #mayReplace(state: FileState, view: SavedView): boolean {
@@ -271,9 +236,7 @@ export class CacheFile {
       for (const other of names)
         if (other !== temporary && other.startsWith(name) && TEMPORARY_SUFFIX.test(other.slice(name.length)))
           removeIfPermitted(join(directory, other));
-      const latest = this.#contentAfter(this.#inspect());
-      if (latest === undefined) return true;
-      if (!isDeepStrictEqual(latest, content)) return false;
+      if (!this.#mayReplace(this.#inspect(), content.view)) return true;
       renameSync(join(directory, temporary), this.#path);
       return true;
     } catch (error) {

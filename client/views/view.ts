@@ -74,13 +74,13 @@ export interface ViewOptions extends CacheOptions, HoldOptions, SecretUse {
 export class View implements SyncableView {
   /** Resolves when the view is no longer kept up to date: it was closed, or `failure` says why. */
   readonly ended: Promise<void>;
-  readonly cacheFile: CacheFile | undefined;
   failure: Error | undefined;
   /** The revision at which the entries were read, or have last changed. */
   rev = 0;
   isCurrent = false;
   /** The notes in the cache file, if the view has started from it. */
   notesFromFile: ReaderNotes | undefined;
+  readonly #cacheFile: CacheFile | undefined;
   readonly #context: ClientContext;
   readonly #options: ViewOptions;
   readonly #secrets: ViewSecrets | undefined;
@@ -123,7 +123,7 @@ export class View implements SyncableView {
       (options.findSecrets && missingIdentity(options.audience ?? 'library'));
     this.#secrets = identity && new ViewSecrets(identity, options);
     const invalidKeysIn = ({ sections }: SavedView) => findInvalidKeys?.(lookupIn(sections)) ?? [];
-    this.cacheFile =
+    this.#cacheFile =
       cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
     const onFailure = (error: Error) => this.#fail(error);
     this.#decryption =
@@ -138,7 +138,7 @@ export class View implements SyncableView {
       });
     this.#offlineStart = new OfflineStart(context, {
       subject,
-      file: this.cacheFile,
+      file: this.#cacheFile,
       secrets: this.#secrets,
       read: entriesOf => this.#reader(entriesOf),
       timesOut: () => options.timesOut?.() === true,
@@ -264,7 +264,7 @@ export class View implements SyncableView {
    * proved usable, so that the file always has the last good revision.
    */
   checkpoint(): (notes?: ReaderNotes) => void {
-    const [file, confirmation, content] = [this.cacheFile, this.#confirmation, this.#content];
+    const [file, confirmation, content] = [this.#cacheFile, this.#confirmation, this.#content];
     if (file === undefined || confirmation === undefined) return () => {};
     const sections = content.sections ?? this.#feedList.map(feed => feed.snapshot());
     return (notes = content.notes) => {
@@ -290,7 +290,7 @@ export class View implements SyncableView {
     this.#stopController.abort();
     this.#offlineStart.end();
     for (const feed of this.#feedList) feed.stop();
-    this.cacheFile?.close();
+    this.#cacheFile?.close();
     this.#wakeLoad();
   }
 

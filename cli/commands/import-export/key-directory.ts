@@ -16,6 +16,7 @@ import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { LARGE_LIMITS } from '../../../src/wire/limits.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
+import { isPublicFile } from '../../files/readable-file.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { quoteIfNeeded } from '../../program/output.ts';
 
@@ -143,13 +144,13 @@ interface WriteOptions {
   readonly prefix: string;
   /** Whether to remove all other files. */
   readonly prune: boolean;
-  /** The files that only their owner may read, if they are new. */
+  /** Only their owner may read these files if they are new. One that everybody can read is refused. */
   readonly secretPaths: ReadonlySet<string>;
 }
 
 /**
- * Writes values to files by relative path. Each changed file is replaced atomically. If a key cannot be a file,
- * writes nothing and throws a UsageError.
+ * Writes values to files by relative path. Each changed file is replaced atomically. If a key cannot be a file, or
+ * everybody could read its secret, writes nothing and throws a UsageError.
  */
 export function writeKeyDirectory(
   directory: string,
@@ -162,7 +163,10 @@ export function writeKeyDirectory(
       `export: ${summariseProblems(problems)}. Nothing was written; export without --to writes JSON lines`,
     );
   makeDirectory(directory, 0o777);
-  const extraFiles = listFilePaths(directory).filter(path => !values.has(path));
+  const paths = listFilePaths(directory);
+  const hasSecret = (path: string) => secretPaths.has(path) && values.get(path)?.length !== 0;
+  rejectPublicFiles(paths.filter(hasSecret).map(path => join(directory, path)));
+  const extraFiles = paths.filter(path => !values.has(path));
   if (prune && values.size === 0 && extraFiles.length > 0)
     throw new UsageError(
       `export: there are no keys, and --prune would remove all files in ${quoteIfNeeded(directory)}`,
@@ -190,6 +194,16 @@ export function writeKeyDirectory(
   }
   const [removed, left] = prune ? [extraFiles.length, 0] : [0, extraFiles.length];
   return { written, unchanged: values.size - written, removed, left };
+}
+
+function rejectPublicFiles(files: readonly string[]): void {
+  const problems = files
+    .filter(file => isPublicFile(lstatSync(file)))
+    .map(file => `everybody could read the secret in ${quoteIfNeeded(file)}`);
+  if (problems.length > 0)
+    throw new UsageError(
+      `export: ${summariseProblems(problems)}. Nothing was written; run chmod o-r on each such file`,
+    );
 }
 
 /** Describes the keys that cannot be written as files, or would not survive a round trip through import. */

@@ -23,7 +23,7 @@ import { fileTreeOf, printTree } from '../../formats/printer.ts';
 import { printProperties } from '../../formats/properties-printer.ts';
 import { printError, quoteIfNeeded } from '../../program/output.ts';
 import { shapeOfPrefix } from '../../review/schemas.ts';
-import { mayBeSensitive, type PolicyNotes } from './render-policies.ts';
+import { hasSecretPatterns, mayBeSensitive, type PolicyNotes } from './render-policies.ts';
 import type { Format, Problem, Renderer, RendererOptions, Rendering } from './renderer.ts';
 
 type Schemas = NonNullable<PolicyNotes['schemas']>;
@@ -83,7 +83,13 @@ export class DocumentRenderer implements Renderer {
     const { secrets, print, ...file } = prepareFile(shaped, notes, this.#options);
     // The view has chosen its secrets without the schemas, whose names can bring another one into the document.
     await this.#view.checkReadable(secrets);
-    return { ...file, content: print(), decryptedKeys, saveCache: () => saveCache(notes) };
+    return {
+      ...file,
+      content: print(),
+      decryptedKeys,
+      hasSecretPatterns: hasSecretPatterns(notes),
+      saveCache: () => saveCache(notes),
+    };
   }
 
   describeError(error: unknown): Problem {

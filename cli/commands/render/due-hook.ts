@@ -1,9 +1,8 @@
-import { resolve } from 'node:path';
-import type { CacheFile } from '../../../client/views/cache-file.ts';
 import { monotonicNow } from '../../program/clock.ts';
 import { printError, quoteIfNeeded } from '../../program/output.ts';
 import { exitCodeForSignal, STOP_SIGNALS } from '../../program/signals.ts';
 import { Backoff } from './backoff.ts';
+import { hasDueMark, setDueMark } from './due-mark.ts';
 
 const STOPPED_STATUSES = STOP_SIGNALS.map(exitCodeForSignal);
 /** It is long, since a hook may restart a service each time before it fails. */
@@ -12,8 +11,8 @@ const MAX_PAUSE_MS = 60_000;
 const RESTART_DELAY_MS = 5_000;
 
 /**
- * The `--then` of `render --watch`, which stays due after a failure. After a restart the output is current, so only a
- * note in the cache file can tell that its reader has not loaded it.
+ * The `--then` of `render`, which stays due after a failure. At the next start the output is current, so only a note
+ * with that file can tell that its reader has not loaded it.
  *
  * A hook may itself restart `render`, and must not do so for ever. So the note is removed before the hook runs at the
  * start, and a hook that fails while `render` is stopping leaves none. Nor does one that a stop signal has ended: a
@@ -23,23 +22,28 @@ const RESTART_DELAY_MS = 5_000;
 export class DueHook {
   readonly #name: string;
   readonly #path: string;
-  readonly #cacheFile: CacheFile | undefined;
   readonly #runCommand: () => Promise<number>;
   readonly #backoff = new Backoff(MAX_PAUSE_MS);
-  #isDue = false;
+  #status = 0;
+  /** Whether this process has noted a failure, or has tried to. */
+  #isNoted = false;
   /** When the run that an earlier process had left due has ended. */
   #resumedAt = Number.NEGATIVE_INFINITY;
 
   /** `runCommand` resolves with the exit status. */
-  constructor(out: string, cacheFile: CacheFile | undefined, runCommand: () => Promise<number>) {
+  constructor(out: string, runCommand: () => Promise<number>) {
     this.#name = quoteIfNeeded(out);
-    this.#path = resolve(out);
-    this.#cacheFile = cacheFile;
+    this.#path = out;
     this.#runCommand = runCommand;
   }
 
+  /** The exit status of its last run; 0 before the first. */
+  get status(): number {
+    return this.#status;
+  }
+
   get isDue(): boolean {
-    return this.#isDue;
+    return this.#status !== 0;
   }
 
   /** The time until it must run again; infinite unless it is due. */
@@ -49,9 +53,13 @@ export class DueHook {
 
   /** Runs the hook if an earlier process has left it due. Resolves with whether it ran. */
   async resume(stopSignal: AbortSignal): Promise<boolean> {
-    if (stopSignal.aborted || !this.#cacheFile?.isHookDue(this.#path)) return false;
-    this.#isDue = true;
-    this.#cacheFile.setHookDue(this.#path, false);
+    if (stopSignal.aborted || !hasDueMark(this.#path)) return false;
+    if (!setDueMark(this.#path, false)) {
+      printError(
+        `render: warning: --then is still due for ${this.#name}, but this user cannot remove that note; run it yourself, and touch the file`,
+      );
+      return false;
+    }
     printError(`render: running --then for ${this.#name}, because it failed before this start`);
     await this.run(stopSignal);
     this.#resumedAt = monotonicNow();
@@ -59,26 +67,27 @@ export class DueHook {
   }
 
   async run(stopSignal: AbortSignal): Promise<void> {
-    const status = await this.#runCommand();
-    const hasSucceeded = status === 0;
-    const changesNote = hasSucceeded
-      ? this.#isDue
-      : !stopSignal.aborted && !STOPPED_STATUSES.includes(status);
-    this.#isDue = !hasSucceeded;
-    this.#backoff.record({ hasFailed: this.#isDue });
-    if (changesNote) this.#cacheFile?.setHookDue(this.#path, this.#isDue);
+    // New content has replaced the note.
+    if (this.#isNoted) this.#setNote(true);
+    this.#status = await this.#runCommand();
+    this.#backoff.record({ hasFailed: this.isDue });
+    const wasStopped = stopSignal.aborted || STOPPED_STATUSES.includes(this.#status);
+    if (!this.isDue || !wasStopped) this.#setNote(this.isDue);
   }
 
   /** Call it when `render` ends. Warns if the hook is due, and the next process cannot know that. */
   close(stopSignal: AbortSignal): void {
-    if (!this.#isDue) return;
+    if (!this.isDue) return;
     const mayHaveRestarted = stopSignal.aborted && monotonicNow() - this.#resumedAt < RESTART_DELAY_MS;
-    if (mayHaveRestarted) this.#cacheFile?.setHookDue(this.#path, false);
-    if (this.#cacheFile?.isHookDue(this.#path)) return;
-    const advice =
-      this.#cacheFile === undefined ? 'run it yourself, and use --cache-file' : 'run it yourself';
+    if (mayHaveRestarted) this.#setNote(false);
+    if (hasDueMark(this.#path)) return;
     printError(
-      `render: warning: --then is still due for ${this.#name}, but the next start will not know that; ${advice}`,
+      `render: warning: --then is still due for ${this.#name}, but the next start will not know that; run it yourself`,
     );
+  }
+
+  #setNote(isDue: boolean): void {
+    this.#isNoted = isDue;
+    setDueMark(this.#path, isDue);
   }
 }

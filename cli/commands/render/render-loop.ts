@@ -11,7 +11,7 @@ import { DEPLOYMENT_QUIET_MS, DeployedFiles } from '../../watching/deployed-file
 import { warnWhenStale } from '../../watching/stale-warning.ts';
 import { Backoff } from './backoff.ts';
 import type { DueHook } from './due-hook.ts';
-import type { Problem, Renderer, Rendering, WriteOutcome } from './renderer.ts';
+import { failedWrite, type Problem, type Renderer, type Rendering, type WriteOutcome } from './renderer.ts';
 
 /** Changes that follow each other within this time cause one rendering. */
 const DEBOUNCE_MS = 50;
@@ -31,7 +31,6 @@ export interface RenderLoopOptions {
 }
 
 interface Attempt extends WriteOutcome {
-  readonly problem?: Problem;
   readonly hasTemplateFailed?: boolean;
 }
 
@@ -95,12 +94,12 @@ export class RenderLoop {
     } catch (error) {
       if (view.failure !== undefined) throw view.failure;
       const problem = renderer.describeError(error);
-      return { ...failedAttempt(problem), hasTemplateFailed: problem.status === 2 };
+      return { ...failedWrite(problem), hasTemplateFailed: problem.status === 2 };
     } finally {
       this.#doubtsTemplate = !this.#deployedFiles.wereSettledAt(startedAt, renderer.files);
     }
     if (rendering === undefined) return undefined;
-    return write(rendering).catch(error => failedAttempt(this.#describeWriteError(error)));
+    return write(rendering).catch(error => failedWrite(this.#describeWriteError(error)));
   }
 
   #describeWriteError(error: unknown): Problem {
@@ -134,8 +133,4 @@ export class RenderLoop {
       await changeTracker.waitForChange(this.#stopSignal);
     }
   }
-}
-
-function failedAttempt(problem: Problem): Attempt {
-  return { status: problem.status, isReplaced: false, problem };
 }

@@ -51,6 +51,10 @@ export class RenderPolicies {
   }
 }
 
+export function hasSecretPatterns({ sensitive }: PolicyNotes): boolean | undefined {
+  return sensitive && sensitive.length > 0;
+}
+
 /** Whether a value must be kept from other users. Without the patterns, any value may be sensitive. */
 export function mayBeSensitive(
   { sensitive }: PolicyNotes,

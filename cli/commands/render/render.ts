@@ -1,11 +1,12 @@
-import { existsSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
 import { parseLayers } from '../../../client/views/layer-names.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
 import { standardOutputCheck } from '../../files/readable-file.ts';
+import { hasIdentityVariable } from '../../options/identity.ts';
 import { keyPrefix } from '../../options/prefix.ts';
 import { runHook } from '../../program/child-command.ts';
-import { clientCommand, runUntilStopped } from '../../program/command-context.ts';
+import { clientCommand, printNote, runUntilStopped } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { printError, printLogLine, quoteIfNeeded, write } from '../../program/output.ts';
 import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
@@ -13,9 +14,10 @@ import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/chang
 import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
 import { writeToDevice } from './device-output.ts';
 import { DueHook } from './due-hook.ts';
-import { RenderLoop } from './render-loop.ts';
+import { OutputMode } from './output-mode.ts';
+import { RenderLoop, type RenderLoopOptions } from './render-loop.ts';
 import { RenderPolicies } from './render-policies.ts';
-import { FORMATS, type Format, type Renderer, type Rendering, type WriteOutcome } from './renderer.ts';
+import { FORMATS, type Format, failedWrite, type Rendering, type WriteOutcome } from './renderer.ts';
 import { ServiceLists } from './service-lists.ts';
 
 const RENDER_FLAGS = {
@@ -25,6 +27,11 @@ const RENDER_FLAGS = {
     about: 'write prefixes without a template: yaml, json or properties',
   },
   out: { type: 'string', value: 'FILE', about: 'the file to write' },
+  mode: {
+    type: 'string',
+    value: 'MODE',
+    about: 'give the file this mode, such as 640, even if it has secrets',
+  },
   watch: { type: 'boolean', about: 'keep running, and write the file again when a key changes' },
   ...SETTLE_FLAG,
   retry: { type: 'boolean', about: 'has no effect' },
@@ -43,23 +50,27 @@ export const render = clientCommand({
   staysConnected: true,
   about: 'writes a file from layers of keys, or from a template',
   usage:
-    'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--watch [--settle TIME] [--keep-last]] [--check COMMAND] [--then COMMAND]]',
+    'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--mode MODE] [--watch [--settle TIME] [--keep-last]] [--check COMMAND] [--then COMMAND]]',
   details: `Prints the result, or with --out replaces FILE if the content differs. The replacement is atomic unless FILE can
 only be overwritten in place, such as a single file mounted into a container.
 
 FILE keeps its mode, owner and group. Only root can keep another user as the owner, and only a member can keep the group; a
-warning says if that may lock out a reader. An ACL is not kept, so set a default ACL on the directory. A new FILE with a
-decrypted or sensitive value has mode 600, so create it first if another user must read it.
+warning says if that may lock out a reader. An ACL is not kept, so set a default ACL on the directory.
+
+Without --mode, a FILE that everybody can read is refused if it would have a decrypted or sensitive value. A new FILE with
+such a value has mode 600. So has one that may get a secret later: there is an identity, and a policy has secret patterns for
+its keys.
 
 --check and --then are shell commands. --check gets the path of the new file in RAFTLINE_FILE. That file is hidden, and has
 the directory and extension of FILE. Go's globs match hidden files, so Prometheus may load it before the check rejects it:
 give such a program the name of FILE, or [^.]*.yml.
 
+A --then that has failed runs again at each start, until it succeeds. That is noted in the modification time of FILE. If
+raftline cannot set that time, or the hook may have restarted raftline, it only warns that the hook is due.
+
 With --watch, whatever has failed is tried again after a pause that doubles from 1 s: up to a minute for --then, and up to 8
-s for --check, the template and FILE. A --then that is still failing when raftline stops is noted in the --cache-file, and
-runs at the next start. If raftline was stopped within 5 s of that run, the hook may have restarted it, so it only warns that
-the hook is due. At the start, a broken template, a FILE that cannot be written or a secret that cannot be decrypted ends
-raftline with status 2.
+s for --check, the template and FILE. At the start, a broken template, a FILE that is refused or cannot be written, or a
+secret that cannot be decrypted ends raftline with status 2.
 
 With --format, the arguments are layers. Write optional:PREFIX for one that may be empty. A key of a later layer overrides
 that of an earlier one, and a list or a JSON object is replaced as a whole. Sensitive values are not masked. If every PREFIX
@@ -102,6 +113,9 @@ If a key or a layer is missing, or all layers are empty, nothing is written, and
     const { args, flags } = invocation;
     for (const name of ['settle', 'keep-last'] as const)
       if (!watch && flags[name] !== undefined) throw new UsageError(`render: --${name} requires --watch`);
+    if (out === undefined && flags.mode !== undefined) throw new UsageError('render: --mode requires --out');
+    const hasIdentity = flags.identity !== undefined || hasIdentityVariable();
+    const mode = out === undefined ? undefined : new OutputMode(out, flags.mode, hasIdentity);
     const format = renderedFormatOf(invocation);
     const template = format === undefined ? args[0] : undefined;
     const cacheFile = flags['cache-file'];
@@ -135,17 +149,17 @@ If a key or a layer is missing, or all layers are empty, nothing is written, and
         ? new (await import('./template-renderer.ts')).TemplateRenderer(args[0] ?? '', view, {
             ...options,
             services,
-            needsPolicies: () => cacheFile !== undefined || (out !== undefined && !existsSync(out)),
+            needsPolicies: () => cacheFile !== undefined || mode?.dependsOnPolicies === true,
             decodesBinary: flags.bytes === true,
           })
         : new documents.DocumentRenderer(prefixes, view, { ...options, format });
     return runUntilStopped(context, async stopSignal => {
-      if (!watch || out === undefined) return renderOnce(renderer, invocation, report);
-      const hook =
-        then === undefined ? undefined : new DueHook(out, view.cacheFile, () => runThen(invocation));
-      const write = (rendering: Rendering) => writeOutput(rendering, invocation, report);
-      const loop = new RenderLoop({ renderer, view, changeTracker, subject, out, hook, write }, stopSignal);
-      return loop.run().finally(() => hook?.close(stopSignal));
+      const write = (rendering: Rendering) => writeOutput(rendering, invocation, mode, report);
+      if (out === undefined) return renderOnce({ renderer, write, hook: undefined }, stopSignal);
+      const hook = then === undefined ? undefined : new DueHook(out, () => runThen(out, then));
+      const job = { renderer, view, changeTracker, subject, out, hook, write };
+      const status = watch ? new RenderLoop(job, stopSignal).run() : renderOnce(job, stopSignal);
+      return status.finally(() => hook?.close(stopSignal));
     });
   },
 });
@@ -171,28 +185,27 @@ function renderedFormatOf({ args, flags }: RenderInvocation): Format | undefined
 }
 
 async function renderOnce(
-  renderer: Renderer,
-  invocation: RenderInvocation,
-  report: FindingPrinter,
+  { renderer, write, hook }: Pick<RenderLoopOptions, 'renderer' | 'write' | 'hook'>,
+  stopSignal: AbortSignal,
 ): Promise<number> {
-  let rendering: Rendering;
-  try {
-    rendering = await renderer.render();
-  } catch (error) {
-    const { message, status } = renderer.describeError(error);
-    printError(message);
-    return status;
-  }
-  const { status, isReplaced } = await writeOutput(rendering, invocation, report);
-  return isReplaced ? runThen(invocation) : status;
+  const { status, isReplaced, problem } = await renderer
+    .render()
+    .then(write, error => failedWrite(renderer.describeError(error)));
+  if (problem !== undefined) printError(problem.message);
+  if (hook === undefined || problem?.needsRepair) return status;
+  // A hook that is due concerns the file as it is, also if this rendering has failed.
+  await (isReplaced ? hook.run(stopSignal) : hook.resume(stopSignal));
+  return status || hook.status;
 }
 
 /** Writes the result to standard output, or to the file if `--check` accepts it. */
 async function writeOutput(
-  { content, findings, decryptedKeys, isSensitive, saveCache }: Rendering,
+  rendering: Rendering,
   invocation: RenderInvocation,
+  mode: OutputMode | undefined,
   report: FindingPrinter,
 ): Promise<WriteOutcome> {
+  const { content, findings, decryptedKeys, saveCache } = rendering;
   report(findings);
   const { out, check, watch } = invocation.flags;
   // A device such as /dev/stdout is written to directly. Replacing it would turn it into a regular file.
@@ -205,9 +218,12 @@ async function writeOutput(
     return { status: 0, isReplaced: false };
   }
   const name = quoteIfNeeded(out);
+  const refusal = mode?.findRefusal(rendering);
+  if (refusal !== undefined) return failedWrite(refusal);
+  const { note, ...modeOptions } = mode?.choose(rendering) ?? {};
   const atomicFile = stageIfChanged(out, content, {
+    ...modeOptions,
     mayOverwrite: true,
-    isPrivate: isSensitive || decryptedKeys.length > 0,
     keepsExtension: check !== undefined,
   });
   if (atomicFile === undefined) {
@@ -224,6 +240,7 @@ async function writeOutput(
     }
   }
   atomicFile.commit();
+  if (note !== undefined) printNote(invocation, note);
   saveCache();
   printOutcome(invocation, `${name} is written`);
   return { status: 0, isReplaced: true };
@@ -233,9 +250,8 @@ function printOutcome({ flags }: RenderInvocation, message: string): void {
   if (!flags.json && !flags.quiet) printLogLine(message);
 }
 
-/** Runs `--then`, if there is one, and resolves with its exit status. */
-async function runThen({ flags: { out = '', then } }: RenderInvocation): Promise<number> {
-  if (then === undefined) return 0;
+/** Runs `--then`, and resolves with its exit status. */
+async function runThen(out: string, then: string): Promise<number> {
   const status = await runShell(then);
   if (status !== 0)
     printError(`render: ${quoteIfNeeded(out)} is written, but ${quoteIfNeeded(then)} exited with ${status}`);

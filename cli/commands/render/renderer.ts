@@ -13,6 +13,8 @@ export interface Rendering {
   readonly decryptedKeys: readonly string[];
   /** Whether it may contain a sensitive value. */
   readonly isSensitive: boolean;
+  /** Whether a policy has `sensitive` or `encrypt` patterns for what it has read. Undefined if the policies are unknown. */
+  readonly hasSecretPatterns: boolean | undefined;
   /** Saves the keys that it was made from to the cache file. */
   readonly saveCache: () => void;
 }
@@ -30,6 +32,12 @@ export interface WriteOutcome {
   /** Not 0 if the file was left outdated, as by a failed `--check`. */
   readonly status: number;
   readonly isReplaced: boolean;
+  /** It has not been printed yet. */
+  readonly problem?: Problem;
+}
+
+export function failedWrite(problem: Problem): WriteOutcome {
+  return { status: problem.status, isReplaced: false, problem };
 }
 
 export interface RendererOptions {

@@ -7,7 +7,7 @@ import type { EntryLookup } from '../../../client/views/entry-lookup.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { WatchTarget } from '../../../client/views/watch.ts';
 import { layerOf, READERS, read } from '../../../config/engine/read.ts';
-import { type Secret, secretsInValue } from '../../../config/engine/secrets.ts';
+import { isArmoured, type Secret, secretsInValue } from '../../../config/engine/secrets.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
@@ -15,7 +15,7 @@ import { decodeBinaryValue, isDataUrl } from '../../../src/wire/binary-value.ts'
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { formatCount, printError, quoteIfNeeded } from '../../program/output.ts';
 import { createLiquid, exploreLiquid, renderLiquid } from './liquid.ts';
-import { mayBeSensitive, type PolicyNotes } from './render-policies.ts';
+import { hasSecretPatterns, mayBeSensitive, type PolicyNotes } from './render-policies.ts';
 import type { Problem, Renderer, RendererOptions, Rendering } from './renderer.ts';
 import type { ServiceLists } from './service-lists.ts';
 import { assertDecrypted, guardFilters } from './template-secrets.ts';
@@ -72,7 +72,7 @@ interface TemplateOptions extends RendererOptions {
   /** Whether binary values are written as bytes instead of data URLs. */
   readonly decodesBinary: boolean;
   readonly services: ServiceLists;
-  /** Whether the mode of a new file depends on the policies, now or after a start from the cache file. */
+  /** Whether it matters to the output which keys are sensitive, now or after a start from the cache file. */
   needsPolicies(): boolean;
 }
 
@@ -139,7 +139,11 @@ export class TemplateRenderer implements Renderer {
     const rendering = {
       findings: [],
       decryptedKeys,
-      isSensitive: [...this.#entries].some(({ key, value }) => mayBeSensitive({ sensitive }, key, value)),
+      // A template that has used a ciphertext has failed above.
+      isSensitive: [...this.#entries].some(
+        ({ key, value }) => !isArmoured(value ?? '') && mayBeSensitive({ sensitive }, key, value),
+      ),
+      hasSecretPatterns: hasSecretPatterns({ sensitive }),
       saveCache: () => saveCache({ ...serviceNotes, sensitive }),
     };
     if (this.#options.decodesBinary)
@@ -148,7 +152,7 @@ export class TemplateRenderer implements Renderer {
     return { ...rendering, content: text };
   }
 
-  /** A template can do without the policies: a new file is then private. */
+  /** A template can do without the policies: any value then counts as sensitive. */
   async #readPolicies(): Promise<PolicyNotes> {
     const { policies, needsPolicies } = this.#options;
     const prefixes = this.#targets.map(target => ('key' in target ? target.key : target.prefix));

@@ -1,6 +1,17 @@
-import { chmodSync, chownSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import fs, {
+  chmodSync,
+  chownSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { mock } from 'node:test';
 import { expect } from 'chai';
 import { AtomicFile, stageIfChanged } from '../../../cli/files/atomic-file.ts';
 import { skip } from '../../shared/skip.ts';
@@ -14,6 +25,26 @@ describe('an atomically written file', () => {
       symlinkSync('loop', join(directory, 'loop'));
       expect(() => new AtomicFile(join(directory, 'loop'), 0o600)).to.throw('ELOOP');
     } finally {
+      rmSync(directory, { recursive: true });
+    }
+  });
+
+  it('gets its exact mode if it must be overwritten in place, as a mounted file must', function () {
+    if (process.platform === 'win32') skip(this, 'Windows has no file modes');
+    const directory = mkdtempSync(join(tmpdir(), 'raftline-test-'));
+    const file = join(directory, 'app.conf');
+    writeFileSync(file, 'old', { mode: 0o644 });
+    mock.method(fs, 'renameSync', () => {
+      throw Object.assign(new Error('EBUSY'), { code: 'EBUSY' });
+    });
+    syncBuiltinESMExports();
+    try {
+      stageIfChanged(file, 'new', { mayOverwrite: true, exactMode: 0o600 })?.commit();
+      const written = { text: readFileSync(file, 'utf8'), mode: statSync(file).mode & 0o777 };
+      expect(written).to.deep.equal({ text: 'new', mode: 0o600 });
+    } finally {
+      mock.restoreAll();
+      syncBuiltinESMExports();
       rmSync(directory, { recursive: true });
     }
   });

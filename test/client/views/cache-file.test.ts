@@ -316,29 +316,6 @@ describe(
         expect([readdirSync(cluster.temporaryDirectory), warnings]).to.deep.equal([['cache.json'], []]);
       });
 
-    it('a note and a revision that two processes write at the same time are both kept', () => {
-      const { writeFileSync: original } = fs;
-      const writes = [
-        (rev: number) => open().save(viewAt(rev)),
-        (rev: number) => open().setHookDue(`/${rev}`, true),
-      ] as const;
-      open().save(viewAt(1));
-      for (const [rev, first, second] of [
-        [2, writes[0], writes[1]],
-        [3, writes[1], writes[0]],
-      ] as const) {
-        fs.writeFileSync = (...args) => {
-          fs.writeFileSync = original;
-          syncBuiltinESMExports();
-          second(rev);
-          original(...args);
-        };
-        syncBuiltinESMExports();
-        first(rev);
-        expect({ rev: savedRev(), isDue: open().isHookDue(`/${rev}`) }).to.deep.equal({ rev, isDue: true });
-      }
-    });
-
     it('a writer that has lost its temporary file does not take that of the winner', () => {
       const { writeFileSync: original } = fs;
       const winner = cluster.write('cache.json.0123456789abcdef.tmp', '');
@@ -501,16 +478,6 @@ describe(
       });
       await advance(5_000);
       expect(savedRev()).to.equal(2);
-    });
-
-    it('the note of a due hook is written once the disk has room again', async () => {
-      const file = open();
-      await withFault('writeFileSync', 'ENOSPC', () => {
-        file.save(viewAt(1));
-        file.setHookDue('/out', true);
-      });
-      await advance(5_000);
-      expect(open().isHookDue('/out')).to.equal(true);
     });
 
     it('retries end when the file is closed', async () => {

@@ -1,4 +1,4 @@
-import { chmodSync, statSync } from 'node:fs';
+import { chmodSync, readFileSync, statSync } from 'node:fs';
 import { expect } from 'chai';
 import { slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
@@ -33,6 +33,27 @@ slow.describe(
       expect((await exportFiles(...identity)).out).to.include('2 files written');
       expect(modes()).to.deep.equal({ password: 0o640, token: 0o640 });
     });
+
+    for (const name of ['password', 'token'])
+      it(`refuses a ${name} that everybody could read, even unchanged, before it writes any file`, async () => {
+        const identity = ['--identity', cluster.path('app.key')];
+        const read = (file: string) => readFileSync(cluster.path(`files/${file}`), 'utf8');
+        await exportFiles(...identity);
+        for (const file of ['host', name]) chmodSync(cluster.path(`files/${file}`), 0o644);
+        expect(await exportFiles(...identity), 'unchanged').to.include({ status: 2 });
+        for (const key of ['host', name]) await cluster.run('set', `/app/${key}`, 'second');
+        const { status, err } = await exportFiles(...identity);
+        expect({ status, host: read('host'), secret: read(name) }).to.deep.equal({
+          status: 2,
+          host: 'first',
+          secret: 'first',
+        });
+        expect(err)
+          .to.include(`the secret in ${cluster.path(`files/${name}`)}`)
+          .and.include('chmod o-r');
+        chmodSync(cluster.path(`files/${name}`), 0o640);
+        expect((await exportFiles(...identity)).out).to.include('2 files written');
+      });
 
     it('follows the umask for ciphertext and for other values', async () => {
       await exportFiles();

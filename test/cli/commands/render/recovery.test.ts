@@ -97,7 +97,7 @@ describe(
       });
 
       describe('when render restarts after its hook has failed', () => {
-        const cached = (then = hook()) => ['--cache-file', cluster.path('cache'), '--then', then];
+        const hooked = (then = hook()) => ['--then', then];
 
         /** Starts the command, and stops it, by default before its first retry. Resolves with the runs of its hook. */
         async function countRuns(
@@ -118,71 +118,75 @@ describe(
           ['SIGKILL', 500, 1],
         ] as const)
           slow.it(`the hook stays due after ${signal}, until it has succeeded`, async () => {
-            const restart = () => countRuns(cached(), signal, uptimeMs);
+            const restart = () => countRuns(hooked(), signal, uptimeMs);
             const runs = [await restart(), await restart()];
             rmSync(cluster.path('broken'));
             runs.push(await restart(), await restart());
             expect(runs, 'the runs after each start').to.deep.equal([failures, failures, 1, 0]);
-            expect(readdirSync(cluster.temporaryDirectory)).to.have.members([
-              'cache',
-              'out',
-              'runs',
-              't.liquid',
-            ]);
+            expect(readdirSync(cluster.temporaryDirectory)).to.have.members(['out', 'runs', 't.liquid']);
           });
 
         slow.it('the hook is also due at a start during an outage', async () => {
-          await countRuns(cached());
+          const flags = [...hooked(), '--cache-file', cluster.path('cache')];
+          await countRuns(flags);
           cluster.node('n1').kill();
           rmSync(cluster.path('broken'));
-          render(TEMPLATE, ...cached());
+          render(TEMPLATE, ...flags);
           await advance(10_000);
           expect(read('runs')).to.equal('xx');
         });
 
         slow.it('a successful retry removes the note at once', async () => {
-          const program = render(TEMPLATE, ...cached());
+          const program = render(TEMPLATE, ...hooked());
           await advance(500);
           rmSync(cluster.path('broken'));
           await advance(700);
           await program.end();
           expect(read('runs')).to.equal('xx');
-          expect(await countRuns(cached())).to.equal(0);
+          expect(await countRuns(hooked())).to.equal(0);
         });
 
-        slow.it('commands that share the cache file keep the note, and do not act on it', async () => {
-          await countRuns(cached());
-          await cluster.client().set('/other', 'a newer revision');
-          const other = [...cached(), '--out', cluster.write('other', '1')];
-          expect(await countRuns(other), 'with another output').to.equal(0);
-          expect(await countRuns(cached().slice(0, 2)), 'without --then').to.equal(0);
-          expect(await countRuns(cached())).to.equal(1);
+        slow.it('a command without --then keeps the note', async () => {
+          await countRuns(hooked());
+          await countRuns([]);
+          expect(await countRuns(hooked())).to.equal(1);
+        });
+
+        slow.it('the hook stays due if it is stopped while it loads a later file', async () => {
+          const slowHook = `test ! -e ${cluster.path('slow')} || { : > ${cluster.path('started')}; exec sleep 600; }`;
+          const program = render(TEMPLATE, ...hooked(`${slowHook}; false`));
+          await advance(500);
+          cluster.write('slow', '');
+          await cluster.client().set('/size', '2');
+          await waitForFile(cluster.path('started'));
+          await program.terminate();
+          expect({ out: read('out'), runs: await countRuns(hooked()) }).to.deep.equal({ out: '2', runs: 1 });
         });
 
         for (const hasFailed of [false, true])
           slow.it(
             `a hook that restarts the command is not due again${hasFailed ? ', although it was due' : ''}`,
             async () => {
-              if (hasFailed) await countRuns(cached());
-              const program = render(TEMPLATE, ...cached(`: > ${cluster.path('started')}; exec sleep 600`));
+              if (hasFailed) await countRuns(hooked());
+              const program = render(TEMPLATE, ...hooked(`: > ${cluster.path('started')}; exec sleep 600`));
               await waitForFile(cluster.path('started'));
               await program.terminate();
-              expect(await countRuns(cached())).to.equal(0);
+              expect(await countRuns(hooked())).to.equal(0);
             },
           );
 
         slow.it('a hook that fails before the restart that it has asked for causes no loop', async () => {
-          const restart = () => countRuns(cached(), 'SIGTERM');
+          const restart = () => countRuns(hooked(), 'SIGTERM');
           const runs = [await restart(), await restart(), await restart()];
           expect(runs, 'the runs after each start').to.deep.equal([1, 1, 0]);
         });
 
         slow.it('a hook is not due if its stop signal came before that of the command', async () => {
-          expect(await countRuns(cached(`${hook()}; kill $$`), 'SIGTERM')).to.equal(1);
-          expect(await countRuns(cached())).to.equal(0);
+          expect(await countRuns(hooked(`${hook()}; kill $$`), 'SIGTERM')).to.equal(1);
+          expect(await countRuns(hooked())).to.equal(0);
         });
 
-        slow.it('says when it stops that the hook is due, unless a cache file notes that', async () => {
+        slow.it('says when it stops that the hook is due, unless it has noted that', async () => {
           const errorsOf = async (flags: readonly string[]) => {
             cluster.write('out', 'outdated');
             const program = render(TEMPLATE, ...flags);
@@ -191,10 +195,12 @@ describe(
             return program.errors;
           };
           const warning = '--then is still due';
-          expect(await errorsOf(['--then', hook()])).to.include(warning);
           expect(await errorsOf(['--then', 'true'])).not.to.include(warning);
-          expect(await errorsOf(cached())).not.to.include(warning);
-          expect(await errorsOf(cached()), 'after the hook may have restarted it').to.include(warning);
+          expect(await errorsOf(hooked())).not.to.include(warning);
+          const program = render(TEMPLATE, ...hooked());
+          await advance(500);
+          await program.terminate();
+          expect(program.errors, 'after the hook may have restarted it').to.include(warning);
         });
       });
     });

@@ -1,0 +1,102 @@
+import fs, { readdirSync, rmSync, statSync, utimesSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { mock } from 'node:test';
+import { expect } from 'chai';
+import { hasDueMark, setDueMark } from '../../../../cli/commands/render/due-mark.ts';
+import { readOptionalFile } from '../../../../cli/program/optional-file.ts';
+import { slow } from '../../../shared/long.ts';
+import { simulated } from '../../../shared/simulated.ts';
+import { TestCluster } from '../../../shared/test-cluster.ts';
+
+describe(
+  'a hook that has failed in render without --watch',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    beforeEach(async () => {
+      cluster.write('broken', '');
+      await cluster.client().set('/app/size', '1');
+    });
+    afterEach(() => {
+      mock.restoreAll();
+      syncBuiltinESMExports();
+    });
+
+    /** The hook fails with 7 while the file `broken` exists. */
+    async function render(...flags: string[]) {
+      cluster.write('runs', '');
+      const hook = `cd ${cluster.temporaryDirectory}; printf x >> runs; test ! -e broken || exit 7`;
+      const args = ['/app/', '--out', cluster.path('out.json'), '--then', hook, ...flags];
+      const { status, err } = await cluster.run('render', ...args);
+      const runs = readOptionalFile(cluster.path('runs')).length;
+      return { status, runs, warns: err.includes('--then is still due') };
+    }
+
+    function replaceUtimes(replacement: typeof utimesSync): void {
+      mock.method(fs, 'utimesSync', replacement);
+      syncBuiltinESMExports();
+    }
+
+    const denyUtimes = () =>
+      replaceUtimes(() => {
+        throw Object.assign(new Error('EPERM'), { code: 'EPERM', errno: -1, syscall: 'utime' });
+      });
+
+    slow.it('runs at each start until it succeeds, and adds no file', async () => {
+      expect(await render()).to.deep.equal({ status: 7, runs: 1, warns: false });
+      expect(await render()).to.deep.equal({ status: 7, runs: 1, warns: false });
+      expect(readdirSync(cluster.temporaryDirectory)).to.have.members(['broken', 'out.json', 'runs']);
+      rmSync(cluster.path('broken'));
+      expect(await render()).to.deep.equal({ status: 0, runs: 1, warns: false });
+      expect(await render()).to.deep.equal({ status: 0, runs: 0, warns: false });
+    });
+
+    slow.it('runs only once if the file has changed too', async () => {
+      await render();
+      rmSync(cluster.path('broken'));
+      await cluster.client().set('/app/size', '2');
+      expect(await render()).to.include({ status: 0, runs: 1 });
+      expect(await render()).to.include({ status: 0, runs: 0 });
+    });
+
+    slow.it('runs for the written file although a later one is rejected', async () => {
+      await render();
+      rmSync(cluster.path('broken'));
+      await cluster.client().set('/app/size', '2');
+      expect(await render('--check', 'exit 5')).to.include({ status: 5, runs: 1 });
+      expect(await render('--check', 'exit 5')).to.include({ status: 5, runs: 0 });
+    });
+
+    for (const [obstacle, arrange] of Object.entries({
+      'only the owner may set the time': denyUtimes,
+      'the file system keeps whole seconds': () => {
+        const original = fs.utimesSync;
+        replaceUtimes((path, atime, mtime) => original(path, atime, Math.floor(Number(mtime))));
+      },
+    }))
+      slow.it(`gets a warning if ${obstacle}`, async () => {
+        arrange();
+        expect(await render()).to.deep.equal({ status: 7, runs: 1, warns: true });
+      });
+
+    slow.it(
+      'only gets a warning if its note cannot be removed, since it might restart render for ever',
+      async () => {
+        await render();
+        denyUtimes();
+        expect(await render()).to.deep.equal({ status: 0, runs: 0, warns: true });
+      },
+    );
+
+    it('is noted within the second of the last change, in any year', () => {
+      const path = cluster.write('out.json', '');
+      for (const seconds of [1, 1_799_177_329, 2_147_483_000, 4_102_444_800]) {
+        utimesSync(path, seconds, seconds);
+        for (const isDue of [true, false]) {
+          setDueMark(path, isDue);
+          const state = { isDue: hasDueMark(path), seconds: Math.floor(statSync(path).mtimeMs / 1_000) };
+          expect(state).to.deep.equal({ isDue, seconds });
+        }
+      }
+    });
+  }),
+);
