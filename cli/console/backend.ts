@@ -1,10 +1,7 @@
 import type { Client, Condition, HistoryEvent } from '../../client/client.ts';
 import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
-import { rejectRefusals } from '../../client/config/refusals.ts';
 import { describeKey } from '../../client/tooling/read/reader.ts';
-import { reviewRequest } from '../../client/tooling/secrets/secret-keys.ts';
 import { hasOutlineName } from '../../config/document/listing.ts';
-import { describeFindings, isRefusal } from '../../config/engine/findings.ts';
 import { isOutline } from '../../config/engine/read.ts';
 import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
@@ -15,6 +12,7 @@ import { truncateText } from '../../src/wire/text.ts';
 import { reportHealth } from '../health/health-report.ts';
 import { keyPrefix } from '../options/prefix.ts';
 import { sendRequest } from '../program/command-context.ts';
+import { reviewKeys, writeKeys } from '../review/key-writes.ts';
 import { describeOutlines } from '../review/outline-diff.ts';
 import { policiesOf, readingPoliciesOf, validatingPoliciesOf } from '../review/policies.ts';
 import type { Masking } from '../review/sensitive.ts';
@@ -29,6 +27,7 @@ import { describeViolations, readMasking, rethrowMasked } from './masks.ts';
 import { PendingPlans } from './pending-plans.ts';
 import { readPermissions, withRecordsLast } from './permissions.ts';
 import { reviewPolicy, savePolicy, viewOf } from './policy-edits.ts';
+import { remarksOf } from './remarks.ts';
 import { parsePatternField } from './request-fields.ts';
 import { searchValues } from './value-search.ts';
 import { typeOfValue } from './value-type.ts';
@@ -157,10 +156,9 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const violations = await findViolations(currentClient(), policies, [{ key, value }]);
       const rejections = await describeViolations(currentClient(), violations);
       const { isString } = await describeKey(currentClient(), key);
-      const findings = await reviewRequest(currentClient(), 'set', { key, value });
-      rejections.push(...describeFindings(findings.filter(isRefusal), 'console'));
-      const doubts = findings.filter(finding => !isRefusal(finding));
-      const warnings = describeFindings(doubts, 'console').map(text => `${text}.`);
+      const reviewing = reviewKeys(currentClient(), 'set', { key, value }, { kind: 'edit-key' });
+      const { refusals, warnings } = await remarksOf(reviewing.then(({ succeeded }) => succeeded));
+      rejections.push(...refusals);
       if (current.lease === undefined) warnings.push(...(await applyWarningsOf(currentClient(), [key])));
       return {
         diff,
@@ -171,7 +169,6 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
     },
 
     async save({ key, value, mod, keepLease, message }) {
-      rejectRefusals(await reviewRequest(currentClient(), 'set', { key, value }));
       // etcd clients can write values above the usual limit, and these must be editable too.
       const large = isLargeValue(value);
       const fields = {
@@ -180,9 +177,10 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
         ...writeOptions(mod, message),
         ...(keepLease && { keep: 'lease' as const }),
       };
-      return revisionOf(
-        sendRequest({ client: currentClient() }, 'set', large ? { ...fields, large } : fields),
-      );
+      const writing = writeKeys({ client: currentClient() }, 'set', large ? { ...fields, large } : fields, {
+        kind: 'edit-key',
+      });
+      return revisionOf(writing.then(({ reply }) => reply));
     },
 
     remove: ({ key, mod, message }) => revisionOf(currentClient().remove(key, writeOptions(mod, message))),

@@ -2,7 +2,6 @@ import { createHash } from 'node:crypto';
 import type { Client, Policy } from '../../client/client.ts';
 import type { PolicyChange } from '../../client/config/policies.ts';
 import { reviewPatterns } from '../../client/tooling/policy/policy-change.ts';
-import { describeFindings } from '../../config/engine/findings.ts';
 import { checkSchemaText } from '../../config/schema/schema-text.ts';
 import { runToCompletion } from '../../server/state/work.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
@@ -14,6 +13,7 @@ import { policiesOf } from '../review/policies.ts';
 import type { PolicyEdit, PolicyReview, PolicyView } from './api.ts';
 import { diffOf } from './diffs.ts';
 import { policyTextsOf } from './policy-texts.ts';
+import { remarksOf } from './remarks.ts';
 import { parsePatternField } from './request-fields.ts';
 
 const EDITED_SETTINGS = ['keepVersions', 'sensitive', 'schema'] as const;
@@ -49,7 +49,7 @@ export function viewOf(policy: Policy): PolicyView {
 
 export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<PolicyReview> {
   const { prefix } = edit;
-  const { policies, stored, edited, changed, problems, ignored } = await readEdit(client, edit);
+  const { policies, stored, edited, changed, problems, notes, ignored } = await readEdit(client, edit);
   if (problems.length > 0) return { changes: [], warnings: [], rejections: problems };
   const [before, after] = [policyTextsOf(stored), policyTextsOf(edited)];
   const changes = changed.map(setting => ({
@@ -62,6 +62,7 @@ export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<Po
   const isUpgraded = stored?.legacySchema && changed.includes('schema') && edited.schema !== undefined;
   const remaining = isBlank(edited) ? otherSettingsOf(stored) : [];
   const warnings = [
+    ...notes,
     remaining.length > 0 &&
       `The policy keeps its other settings: ${remaining.join(', ')}. To remove them too, use raftline policy remove.`,
     discarded !== undefined && `If you save this, ${discarded}.`,
@@ -106,10 +107,10 @@ async function readEdit(client: Client, edit: PolicyEdit) {
         ? line
         : parsePatternField('the list of sensitive keys', line, [prefix]),
     );
-  const unprotected = await reviewPatterns(client, prefix, {
-    sensitive: sensitive.length > 0 ? sensitive : null,
-  });
-  problems.push(...describeFindings(unprotected, 'console'));
+  const { refusals, warnings: notes } = await remarksOf(
+    reviewPatterns(client, prefix, { sensitive }, { kind: 'edit-policy' }),
+  );
+  problems.push(...refusals);
 
   const hasSchema = edit.schema.trim() !== '';
   const isChecked = hasSchema && edit.schema !== before.schema;
@@ -124,7 +125,7 @@ async function readEdit(client: Client, edit: PolicyEdit) {
   };
   const after = policyTextsOf(edited);
   const changed = EDITED_SETTINGS.filter(setting => before[setting] !== after[setting]);
-  return { policies, stored, edited, changed, problems, ignored: report.ignored };
+  return { policies, stored, edited, changed, problems, notes, ignored: report.ignored };
 }
 
 function etagOf({ keepVersions, sensitive, schema }: Policy): string {

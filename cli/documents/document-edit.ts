@@ -64,14 +64,6 @@ export async function planDocument(
   const [leased] = plan.leased;
   if (leased !== undefined)
     rejectRequest('BAD_REQUEST', `${excerpt(prefix + leased)} has a lease; leave it out of the document`);
-  // Reject a mask with a typo in it: it would overwrite the secret, and the masked diff would not show that.
-  const mangled = plan.differences.find(
-    ({ before, after }) => after?.includes(KEPT_VALUE) && !before?.includes(KEPT_VALUE),
-  );
-  if (mangled !== undefined) {
-    const advice = 'leave the mask as it was, or replace all of it';
-    rejectRequest('BAD_REQUEST', `the value of ${excerpt(prefix + mangled.path)} contains a mask; ${advice}`);
-  }
   const violations = await findViolations(client, policies, plannedWritesOf(plan, prefix));
   return { plan, findings, violations, warnings };
 }

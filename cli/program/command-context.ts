@@ -33,7 +33,8 @@ export interface CommandContext {
   readonly isJson: boolean;
 }
 
-type RequestContext = Pick<CommandContext, 'client'> & Partial<Pick<CommandContext, 'signal' | 'isJson'>>;
+export type RequestContext = Pick<CommandContext, 'client'> &
+  Partial<Pick<CommandContext, 'signal' | 'isJson'>>;
 
 /** A command that sends requests to a node. At the prompt, all commands share one client. */
 export interface ClientCommand<Declared extends Flags = Flags> extends Command<Declared> {
@@ -137,10 +138,18 @@ export async function sendRequest<Op extends OpName, Given extends string>(
     ...(signal && { signal }),
     ...(defaultTimeout !== undefined && { timeout: defaultTimeout }),
   };
+  const line = await printingFailure({ isJson }, client.requestLine(op, fields, options));
+  if (isJson) await print(line);
+  return JSON.parse(line);
+}
+
+/** With `--json`, prints a node's error first. A script thus gets that of a read in place of that of the write after it. */
+export async function printingFailure<Result>(
+  { isJson }: { readonly isJson?: boolean | undefined },
+  work: Promise<Result>,
+): Promise<Result> {
   try {
-    const line = await client.requestLine(op, fields, options);
-    if (isJson) await print(line);
-    return JSON.parse(line);
+    return await work;
   } catch (error) {
     if (isJson && error instanceof ClientError && error.line !== undefined) await print(error.line);
     throw error;

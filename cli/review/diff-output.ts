@@ -9,7 +9,7 @@ import { colourise, formatCount, print, printError, quoteIfNeeded } from '../pro
 import { diffLines, needsLineDiff } from './line-diff.ts';
 import { describeOutlines, unchanged } from './outline-diff.ts';
 import type { ClusterPolicy } from './policies.ts';
-import { MASK, maskingOf, type REVEAL_FLAG } from './sensitive.ts';
+import { diffMaskingOf, MASK, type REVEAL_DIFF_FLAG } from './sensitive.ts';
 
 /** One of the two states that a diff compares. */
 export interface Side {
@@ -24,7 +24,7 @@ const INDENT = '    ';
 /** Prints the differences, and on standard error how many keys were left out. */
 export async function printDiff(
   command: string,
-  invocation: Invocation<typeof REVEAL_FLAG>,
+  invocation: Invocation<typeof REVEAL_DIFF_FLAG>,
   client: Client,
   policies: readonly ClusterPolicy[],
   { differences, leased }: Diff,
@@ -32,7 +32,7 @@ export async function printDiff(
 ): Promise<void> {
   const { json, quiet, reveal } = invocation.flags;
   if (quiet) return;
-  const masking = maskingOf(reveal ? [] : policies);
+  const masking = diffMaskingOf(policies, reveal);
   // Mask both values if a policy marks the key as sensitive on either side.
   const isMasked = (path: string, change: TextChange) =>
     [before, after].some(({ keys }) => masking(baseOf(keys) + path, change.before, change.after));

@@ -1,6 +1,6 @@
 import type { Client, HistoryEvent, Policy } from '../../client/client.ts';
 import { isSensitive } from '../../config/document/sensitive.ts';
-import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
+import { holdsLikelySecret, mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import type { Flags, Invocation } from '../program/command-spec.ts';
 import { policiesOf } from './policies.ts';
 
@@ -10,11 +10,25 @@ export const REVEAL_FLAG = {
   reveal: { type: 'boolean', about: 'show the values that a policy marks as sensitive' },
 } satisfies Flags;
 
+export const REVEAL_DIFF_FLAG = {
+  reveal: {
+    type: 'boolean',
+    about: 'show the values that a policy marks as sensitive, or that look like secrets',
+  },
+} satisfies Flags;
+
 /** Says whether these values of a key must be masked. */
 export type Masking = (key: string, ...values: (string | null | undefined)[]) => boolean;
 
 export function maskingOf(policies: readonly Policy[]): Masking {
   return (key, ...values) => isSensitive(policies, key, ...values);
+}
+
+/** A diff also masks what only looks like a secret. */
+export function diffMaskingOf(policies: readonly Policy[], reveals = false): Masking {
+  return (key, ...values) =>
+    !reveals &&
+    (isSensitive(policies, key, ...values) || values.some(value => holdsLikelySecret(key, value)));
 }
 
 /**

@@ -4,8 +4,7 @@
  */
 
 import type { Finding } from '../../config/engine/findings.ts';
-import type { CopyGoal, EditGoal, Plan, Target, Write } from '../../config/engine/plan.ts';
-import { type HiddenKey, plan } from '../../config/engine/plan.ts';
+import type { CopyGoal, EditGoal, HiddenKey, Target, Write } from '../../config/engine/plan.ts';
 import { isEncryptedAgain } from '../../config/engine/secrets.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
@@ -20,7 +19,7 @@ import { type KeyState, readState } from '../keys/key-state.ts';
 import type { CallOptions } from '../options.ts';
 import { type ApplyOptions, checkFitsOneRevision, commit, dryRun, isRangeConflict } from './commit.ts';
 import { diffIdOf } from './diff-id.ts';
-import { rejectRefusals } from './refusals.ts';
+import { type ReviewedPlan, type ReviewedWrite, review } from './review.ts';
 import { withoutReencryptions } from './target.ts';
 
 /** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
@@ -91,8 +90,7 @@ export async function changePlanOf(
     hidden = [],
     leased = [],
     skipped = [],
-  } = plan(target, goal);
-  rejectRefusals(findings);
+  } = review(target, goal);
   const writes = unsorted.toSorted((a, b) => byCodePoint(a.key, b.key));
   const decrypted = await decryptCopies(context, target, goal, writes, identity, options);
   const skippedAs = (wanted: string) =>
@@ -124,11 +122,11 @@ async function decryptCopies(
   context: ClientContext,
   { policies }: Target,
   goal: CopyGoal | EditGoal,
-  writes: readonly Write[],
+  writes: readonly ReviewedWrite[],
   identity: Identity | undefined,
   options: CallOptions,
-): Promise<Write[]> {
-  const decrypted: Write[] = [];
+): Promise<ReviewedWrite[]> {
+  const decrypted: ReviewedWrite[] = [];
   let recipientsRev: number | undefined;
   for (const write of writes) {
     const { after } = write;
@@ -167,7 +165,7 @@ function differenceOf({ key, before, after }: Write, path: string | undefined): 
 function actionsOf(
   context: ClientContext,
   { keys, base, rev, entries }: KeyState,
-  { writes, conditions }: Pick<Plan, 'writes' | 'conditions'>,
+  { writes, conditions }: Pick<ReviewedPlan, 'writes' | 'conditions'>,
   exclusion: Exclusion,
 ): Pick<ReviewablePlan, 'diffId' | 'check' | 'apply'> {
   checkFitsOneRevision(context, writes);

@@ -1,12 +1,13 @@
 /* Commits a plan as one transaction, so that its writes share a revision. */
 
-import type { Plan, Write } from '../../config/engine/plan.ts';
+import type { Write } from '../../config/engine/plan.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { jsonBytesOf } from '../../src/wire/json.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import type { ClientContext } from '../context/context.ts';
 import { hasCode, ignoreUnsupported, localError } from '../errors.ts';
 import type { CallOptions, Txn, TxnOp } from '../options.ts';
+import type { ReviewedPlan } from './review.ts';
 
 /** The capacity of a full transaction of full nested transactions. */
 export const MAX_WRITES_PER_REVISION = LIMITS.operations ** 2;
@@ -24,7 +25,7 @@ export interface ApplyOptions extends CallOptions {
  */
 export async function commit(
   context: ClientContext,
-  { writes, conditions }: Pick<Plan, 'writes' | 'conditions'>,
+  { writes, conditions }: Pick<ReviewedPlan, 'writes' | 'conditions'>,
   { message, ...options }: ApplyOptions = {},
 ): Promise<{ readonly rev: number }> {
   const txn = {

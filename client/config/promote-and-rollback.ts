@@ -13,7 +13,7 @@ import { type SelectionOptions, selectScopes } from '../keys/name-neighbours.ts'
 import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
 import { changePlanOf, type PlanWithFindings, type ReviewablePlan } from './change-plan.ts';
-import { rejectRefusals } from './refusals.ts';
+import { judge } from './review.ts';
 import { findSplitRevision } from './split-revision.ts';
 import { contextOfClient, identityFrom, targetOf } from './target.ts';
 
@@ -82,7 +82,7 @@ export async function planRollback(
   const { entries, skippedPaths } = past;
   const source = { kind: 'rollback', entries, skippedPaths, outerOutlines, removes: () => true } as const;
   const planned = await planCopy(context, target, source, exclusion, settings);
-  rejectRefusals(await findSplitRevision(context, past, planned.plan, options));
+  judge('rollback', await findSplitRevision(context, past, planned.plan, options));
   return planned;
 }
 

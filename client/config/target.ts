@@ -46,10 +46,14 @@ export async function loadWritePolicies(
 export async function loadTarget(
   context: ClientContext,
   prefix: string,
-  policies: Target['policies'],
+  loading: Promise<Target['policies']>,
 ): Promise<Target> {
-  const state = await readState(context, { keys: prefix, base: prefix }, {});
-  return { policies, ...(await guardedKeysOf(context, state, {})) };
+  const [policies, state, surroundings] = await Promise.all([
+    loading,
+    readState(context, { keys: prefix, base: prefix }, {}),
+    readSurroundings(context, prefix, {}),
+  ]);
+  return { policies, ...guardedKeysOf(context, state, surroundings) };
 }
 
 /** Adds the policies and the surroundings to the keys of a scope. Excluded keys may change all the time, and are not guarded. */
@@ -59,19 +63,21 @@ export async function targetOf(
   options: CallOptions,
   exclusion?: Exclusion,
 ): Promise<Target> {
-  const policies = await loadWritePolicies(context, state.base, options);
-  return { policies, ...(await guardedKeysOf(context, state, options, exclusion)) };
+  const [policies, surroundings] = await Promise.all([
+    loadWritePolicies(context, state.base, options),
+    readSurroundings(context, state.base, options),
+  ]);
+  return { policies, ...guardedKeysOf(context, state, surroundings, exclusion) };
 }
 
-async function guardedKeysOf(
+function guardedKeysOf(
   context: ClientContext,
   state: KeyState,
-  options: CallOptions,
+  surroundings: readonly Entry[],
   exclusion = new Exclusion(),
-): Promise<Omit<Target, 'policies'>> {
+): Omit<Target, 'policies'> {
   const { keys, base, rev } = state;
-  const entries = new Map<string, Version>();
-  for (const entry of await readSurroundings(context, base, options)) entries.set(entry.key, entry);
+  const entries = new Map<string, Version>(byKey(surroundings));
   for (const [path, entry] of state.entries) entries.set(base + path, entry);
   const ranges = exclusion.rangesAt(context, base).reduce(withoutRange, rangesOf(keys));
   return {

@@ -2,7 +2,7 @@
 import { directoriesOf, outlineKeyOf } from '../../config/document/outline.ts';
 import { parentsOf } from '../../config/document/paths.ts';
 import type { ClientContext } from '../context/context.ts';
-import { ignoreUnsupported, ignoring } from '../errors.ts';
+import { hasCode, ignoreUnsupported, ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
 
@@ -29,10 +29,7 @@ export async function readSurroundings(
   options: CallOptions,
 ): Promise<Entry[]> {
   const parents = parentsOf(base).filter(key => key !== '');
-  return [
-    ...(await readOuterOutlines(context, base, options)),
-    ...(await readPermitted(context, parents, options)),
-  ];
+  return readPermitted(context, [...outerOutlineKeysOf(base), ...parents], options);
 }
 
 /** Leaves out what the user may not read, and keys with a lease, which are not part of a document. */
@@ -42,12 +39,23 @@ export async function readPermitted(
   options: CallOptions,
   rev?: number,
 ): Promise<Entry[]> {
+  const entries = await readTogether(keys, key =>
+    readKey(context, key, options, rev).catch(ignoring('DENIED', 'COMPACTED', 'TOO_LARGE')),
+  );
+  return entries.filter(({ lease }) => lease === undefined);
+}
+
+/** Reads keys concurrently, and keeps those that exist. Reads that fail because of the rate quota are retried sequentially. */
+export async function readTogether(
+  keys: readonly string[],
+  read: (key: string) => Promise<Entry | undefined>,
+): Promise<Entry[]> {
+  const results = await Promise.allSettled(keys.map(read));
   const entries: Entry[] = [];
-  for (const key of keys) {
-    const found = await readKey(context, key, options, rev).catch(
-      ignoring('DENIED', 'COMPACTED', 'TOO_LARGE'),
-    );
-    if (found !== undefined && found.lease === undefined) entries.push(found);
+  for (const [index, result] of results.entries()) {
+    if (result.status === 'rejected' && !hasCode(result.reason, 'LIMIT_REACHED')) throw result.reason;
+    const entry = result.status === 'fulfilled' ? result.value : await read(keys[index] ?? '');
+    if (entry !== undefined && entry.value !== null) entries.push(entry);
   }
   return entries;
 }

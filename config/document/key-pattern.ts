@@ -8,6 +8,14 @@ export function matchesKeyPattern(pattern: string, path: string): boolean {
   return matchesWhole(wanted, actual) || matchesWhole(`${directory}*`, actual);
 }
 
+/** Whoever writes `*password` or `db.host` expects it to cover `DB_PASSWORD` or `db/host`, but it does not. */
+export function missesNarrowly(pattern: string, path: string): boolean {
+  const covers = (wanted: string, actual: string) =>
+    matchesKeyPattern(wanted, actual) || reachesBelow(wanted, actual);
+  const normalise = (text: string) => text.toLowerCase().replaceAll('.', '/');
+  return covers(normalise(pattern), normalise(path)) && !covers(pattern, path);
+}
+
 /** The part of a pattern before its first wildcard, without a leading slash. */
 export function literalStartOf(pattern: string): string {
   return pattern.replace(/^\/|\*.*/gs, '');

@@ -5,6 +5,9 @@ import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
 import { isOutline } from './outline.ts';
 import { policiesNear } from './policy-index.ts';
 
+/** Stands in for a masked value. In any configuration file, it means that the key keeps its value. */
+export const KEPT_VALUE = '(sensitive, not shown)';
+
 interface SensitivePatterns {
   readonly prefix: string;
   readonly sensitive?: readonly string[] | undefined;

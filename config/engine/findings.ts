@@ -1,34 +1,21 @@
 /* A finding is something that succeeds but is probably not what the user wants. It is data until it is reported. */
 
 import type { Audience, Describers } from './findings/phrases.ts';
+import { type ChangeKind, kindOfChange, type Verdict, verdictOf } from './findings/verdicts.ts';
 import { PLAN_DESCRIBERS, type PlanFinding } from './planning/warnings.ts';
 import { READ_DESCRIBERS, type ReadFinding } from './reading/warnings.ts';
 
+export type { Audience, ChangeKind, Verdict };
+export { kindOfChange, verdictOf };
+
 /** Every finding has a `code` and the `keys` that it concerns. Its other members are facts, and never values. */
-export type { Audience };
 export type Finding = ReadFinding | PlanFinding;
 
 const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS };
 
-const REFUSALS: ReadonlySet<Finding['code']> = new Set([
-  'secret-exposed',
-  'secret-in-invalid-json',
-  'secret-hidden',
-  'secret-unprotected',
-  'secret-split',
-  'no-recipients',
-  'near-miss',
-  'unusable-token',
-] as const);
-
-/** Whether a plan with this finding must not be applied. */
-export function isRefusal({ code }: Finding): boolean {
-  return REFUSALS.has(code);
-}
-
-/** Whether a finding is routine, so that nobody has to act. A finding that is no note and no refusal is a warning. */
+/** Whether a finding is routine, so that nobody has to act. */
 export function isNote({ code }: Finding): boolean {
-  return code === 'secret-kept';
+  return verdictOf(code) === 'note';
 }
 
 /** One text for all findings that differ only in their keys, in the order of their first occurrence. */

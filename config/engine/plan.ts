@@ -2,33 +2,39 @@
  * Every change to a prefix is planned here. A command states its goal, and `plan` compares that with the stored keys. It
  * returns the writes, their guards, and the findings that the user should hear of.
  *
- * This is a pure function. The client loads the target, decrypts, and commits the plan.
+ * This is a pure function. The client loads the target and decrypts. Its `review` calls this, and judges the findings.
  */
 
-import type { Draft, Goal, Plan, Target, Write } from './planning/goals.ts';
+import { kindOfChange, verdictOf } from './findings/verdicts.ts';
+import type { Draft, Goal, Plan, Target, ValuesGoal, Write } from './planning/goals.ts';
 import { withGuards } from './planning/guards.ts';
 import { findListTails } from './planning/list-tails.ts';
 import { planMove } from './planning/move-keys.ts';
+import { findPatternProblems, PATTERN_SETTINGS } from './planning/pattern-rules.ts';
 import { planValues } from './planning/set-values.ts';
+import { keysAround, planKeys } from './planning/single-keys.ts';
 import type { HiddenKey } from './planning/warnings.ts';
-import { reviewSecrets } from './secrets/rules.ts';
+import { applyRules } from './secrets/rules.ts';
 import { hasEncryptedPart } from './secrets.ts';
 
-export type { CopyGoal, EditGoal, ImportGoal, PlanPolicy, Version } from './planning/goals.ts';
+export type { CopyGoal, EditGoal, ImportGoal, KeysGoal, PlanPolicy, Version } from './planning/goals.ts';
 export type { Goal, HiddenKey, Plan, Target, Write };
-export { findListTails };
+export { findListTails, findPatternProblems, keysAround, PATTERN_SETTINGS };
 
 export function plan(target: Target, goal: Goal): Plan {
   const draft = draftOf(target, goal);
-  const findings = [...draft.findings, ...reviewSecrets(target, goal, draft)].filter(
-    ({ keys }) => keys.length > 0,
+  const findings = [...draft.findings, ...applyRules(target, goal, draft)].filter(
+    ({ code, keys }) => keys.length > 0 && verdictOf(code, kindOfChange(goal)) !== 'off',
   );
   return { ...draft, ...withGuards(target, goal, draft.writes), findings };
 }
 
 function draftOf(target: Target, goal: Goal): Draft {
   if (goal.kind === 'move') return planMove(target, goal);
-  return goal.kind === 'rotate' ? planRotation(target) : planValues(target, goal);
+  if (goal.kind === 'rotate') return planRotation(target);
+  return goal.kind === 'set' || goal.kind === 'edit-key'
+    ? planKeys(target, goal)
+    : planValues(target, goal as ValuesGoal);
 }
 
 function planRotation({ entries, policies }: Target): Draft {

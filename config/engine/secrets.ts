@@ -13,10 +13,11 @@ import {
   type ValuePart,
 } from '../document/encrypted.ts';
 import { isJsonList, isJsonObject, jsonMembersOf, MAX_MEMBER_KEY_CHARS } from '../document/json-members.ts';
+import { missesNarrowly } from '../document/key-pattern.ts';
 import { isOutline } from '../document/outline.ts';
 import { parentsOf } from '../document/paths.ts';
 import { policiesNear } from '../document/policy-index.ts';
-import { isSensitive, sensitivePoliciesOf } from '../document/sensitive.ts';
+import { isSensitive, KEPT_VALUE, sensitivePoliciesOf } from '../document/sensitive.ts';
 import { mayHoldToken, unwrapTokens } from '../document/token.ts';
 import type { Goal, PlanPolicy, Version } from './planning/goals.ts';
 import type { SecretFinding } from './secrets/warnings.ts';
@@ -24,6 +25,13 @@ import type { SecretFinding } from './secrets/warnings.ts';
 export { unwrapTokens };
 
 const ARMOUR_START = '-----BEGIN AGE ENCRYPTED FILE-----';
+/** The first or the last line of the armour, where the other may be missing. */
+const ARMOUR_REMAINS = /^[\s-]*BEGIN AGE ENCRYPTED|^[\s\w+/=-]*END AGE ENCRYPTED FILE[\s-]*$/;
+/** Each line but the last is full. */
+const ARMOURED_LINES = /^(?:\S{64}\r?\n)*(?:\S{4}){1,16}$/;
+const AGE_HEADER = /^age-encryption\.org\/v1\n(?:-> [ -~]+\n(?:\S{64}\n)*\S{0,63}\n)+--- \S{43}\n/;
+/** Whichever character of a mask is mistyped, one of these parts remains. */
+const MASK_REMAINS = /\(sensitive|sensitive,? not|not shown\)/i;
 const POST_QUANTUM_START = 'age1pq1';
 /** After its header, an age file has a nonce of 16 bytes, the encrypted text, and a tag of 16 bytes. */
 const EMPTY_PAYLOAD_BYTES = 32;
@@ -94,12 +102,35 @@ export function isLineWithNewline(text: string): boolean {
   return /^[^\r\n]*\r?\n$/.test(text);
 }
 
+/** Whether a text only stands in for a secret: it is blank, or a whole reference. */
+export function isStandIn(text: string): boolean {
+  return isBlankText(text) || REFERENCE.test(text.trim());
+}
+
+/** Whether a text is like the mask, or like ciphertext whose form is broken. */
+export function isGarbled(text: string): boolean {
+  if (isCiphertext(text)) return (payloadBytesOf(text) ?? 0) < EMPTY_PAYLOAD_BYTES;
+  const isLikeMask =
+    text.length < 2 * KEPT_VALUE.length ? MASK_REMAINS.test(text) : text.includes(KEPT_VALUE);
+  return isLikeMask || ARMOUR_REMAINS.test(text);
+}
+
+/** A quick test: false if no leaf of a value is garbled. */
+export function mayBeGarbled(value: string): boolean {
+  return value.includes(' AGE ENCRYPTED') || MASK_REMAINS.test(value);
+}
+
 /** The length of an age file shows whether its text is empty, so this needs no identity. */
 function isEmptyCiphertext(text: string): boolean {
-  if (!isCiphertext(text)) return false;
-  const file = Buffer.from(text.replace(/-----[A-Z ]+-----/g, ''), 'base64');
-  const payloadStart = file.indexOf('\n', file.indexOf('\n--- ') + 1) + 1;
-  return file.length - payloadStart === EMPTY_PAYLOAD_BYTES;
+  return isCiphertext(text) && payloadBytesOf(text) === EMPTY_PAYLOAD_BYTES;
+}
+
+/** Undefined if the lines or the header of an age file are broken. */
+function payloadBytesOf(ciphertext: string): number | undefined {
+  const lines = ciphertext.replace(/-----[A-Z ]+-----/g, '').trim();
+  const file = ARMOURED_LINES.test(lines) ? Buffer.from(lines, 'base64').toString('latin1') : '';
+  const [header] = AGE_HEADER.exec(file) ?? [];
+  return header === undefined ? undefined : file.length - header.length;
 }
 
 /**
@@ -221,18 +252,22 @@ export function isSecretText(policies: readonly PlanPolicy[], key: string, text:
   return encryptsKey(policies, key) || (looksSecret({ key, text }) && isSensitive(policies, key, text));
 }
 
-/**
- * The pattern of `encrypt` that would match a key but for its case or a dot. Whoever writes `*password` or `db.password`
- * expects it to protect `DB_PASSWORD` or `db/password`.
- */
-export function nearMissOf(policies: readonly EncryptionPolicy[], key: string): string | undefined {
-  const normalise = (text: string): string => text.toLowerCase().replaceAll('.', '/');
+/** The patterns that would encrypt or mask a key, but for its case or a dot. */
+export function nearMissesOf(policies: readonly PlanPolicy[], key: string): string[] {
+  if (encryptsKey(policies, key)) return [];
+  const isMasked = isSensitive(policies, key);
   return policiesNear(policies, key)
     .filter(({ prefix }) => key.startsWith(prefix))
-    .flatMap(({ prefix, base = '', encrypt = [] }) => {
-      const path = normalise(base + key.slice(prefix.length));
-      return encrypt.filter(pattern => encryptsKey([{ prefix: '', encrypt: [normalise(pattern)] }], path));
-    })[0];
+    .flatMap(({ prefix, base = '', encrypt = [], sensitive = [] }) =>
+      [...encrypt, ...(isMasked ? [] : sensitive)].filter(pattern =>
+        missesNarrowly(pattern, base + key.slice(prefix.length)),
+      ),
+    );
+}
+
+/** A diff may end up in the log of a CI job, so it masks such a value whatever the policies say. */
+export function holdsLikelySecret(key: string, value: string | null | undefined): boolean {
+  return mayHoldCiphertext(value) || leavesOf(key, value, looksSecret).length > 0;
 }
 
 /** The parts of a value that would stay plain text although the manifest of their layer encrypts them. */
@@ -252,11 +287,15 @@ export function forbiddenPartsOf(
 
 /** False if no rule refuses the import of a value as bulk data, whatever is stored. */
 export function mayBeRefused(policies: readonly PlanPolicy[], key: string, value: string): boolean {
-  if (mayHoldToken(value) || forbiddenPartsOf(policies, key, value).length > 0) return true;
-  return (
-    policiesNear(policies, key).some(({ encrypt }) => encrypt !== undefined) &&
-    leavesOf(key, value, looksSecret).length > 0
-  );
+  if (isSuspectAnywhere(value) || forbiddenPartsOf(policies, key, value).length > 0) return true;
+  if (sensitivePoliciesOf(policies, key).length === 0) return false;
+  // An item of a list may lose its secret.
+  return key.includes('[') || value.includes('[') || holdsLikelySecret(key, value);
+}
+
+/** Whether a rule may refuse a value even where no policy applies. */
+export function isSuspectAnywhere(value: string): boolean {
+  return mayHoldToken(value) || mayBeGarbled(value);
 }
 
 /**

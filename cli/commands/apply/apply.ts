@@ -173,10 +173,7 @@ function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {
       );
   }
   for (const warning of plans.flatMap(describeNewlyEncrypted)) warn(warning);
-  // Plain secrets are reported above. Their finding advises `policy set`, which would be a change in the store.
-  findingPrinter('apply')(
-    plans.flatMap(({ findings }) => findings).filter(({ code }) => code !== 'plain-secret'),
-  );
+  findingPrinter('apply')(plans.flatMap(({ findings }) => findings));
 }
 
 function printFileWarnings(file: LayerFile, keys: readonly string[]): void {

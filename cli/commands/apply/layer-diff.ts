@@ -3,7 +3,7 @@ import type { Difference } from '../../../client/client.ts';
 import { countOf, type FlatMember, type MemberChange } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
 import { isSensitive } from '../../../config/document/sensitive.ts';
-import { leavesOf, looksSecret, mayHoldCiphertext } from '../../../config/engine/secrets.ts';
+import { holdsLikelySecret } from '../../../config/engine/secrets.ts';
 import type { Invocation } from '../../program/command-spec.ts';
 import { colourise, formatCount, print, quoteIfNeeded } from '../../program/output.ts';
 import { formatDifference } from '../../review/diff-output.ts';
@@ -56,17 +56,12 @@ export async function printLayerDiff(
     await show({ type: 'restructured' }, ['~ (how the members are named or stored)']);
 }
 
-/** A diff ends up in the logs of a CI job, so it also masks what only looks like a secret. */
 function isSecret(
   policies: readonly ClusterPolicy[],
   name: string,
   { key = name, text }: FlatMember,
 ): boolean {
-  return (
-    mayHoldCiphertext(text) ||
-    [name, key].some(one => isSensitive(policies, one, text)) ||
-    leavesOf(name, text).some(looksSecret)
-  );
+  return holdsLikelySecret(name, text) || [name, key].some(one => isSensitive(policies, one, text));
 }
 
 function differenceOf({ path, before, after }: MemberChange): Difference {

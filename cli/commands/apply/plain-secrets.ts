@@ -6,7 +6,7 @@ import {
   isBlankText,
   leavesOf,
   looksSecret,
-  nearMissOf,
+  nearMissesOf,
 } from '../../../config/engine/secrets.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { type LayerFile, locateKey } from '../../manifest/layer-files.ts';
@@ -15,7 +15,7 @@ import type { Problems } from '../../manifest/problems.ts';
 export function checkMisspeltPatterns(file: LayerFile, problems: Problems): void {
   for (const key of likelySecretsOf(file, [...file.values.keys()])) {
     const path = key.slice(file.prefix.length);
-    const pattern = nearMissOf([file], key);
+    const [pattern] = nearMissesOf([file], key);
     if (pattern !== undefined)
       problems.add(
         locateKey(file, key),

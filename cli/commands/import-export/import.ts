@@ -23,9 +23,9 @@ import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
 import { formatMembers } from '../../review/diff-output.ts';
 import { describeOutlines, unchanged } from '../../review/outline-diff.ts';
-import { policiesOf, readingPoliciesOf } from '../../review/policies.ts';
+import { policiesOf, toClusterPolicies } from '../../review/policies.ts';
 import { writingRulesOf } from '../../review/schemas.ts';
-import { loadMasking, MASK, type Masking, REVEAL_FLAG } from '../../review/sensitive.ts';
+import { diffMaskingOf, MASK, type Masking, REVEAL_DIFF_FLAG } from '../../review/sensitive.ts';
 import { findViolations, rejectViolations } from '../../review/violations.ts';
 import { FORMATS, type Format } from './input-layout.ts';
 import { type KeySource, openSource } from './key-sources.ts';
@@ -68,7 +68,7 @@ const IMPORT_FLAGS = {
     about: 'print what would change and the id of that diff, and write nothing',
   },
   'diff-id': { type: 'string', value: 'ID', about: 'import only if the diff has this id from --dry-run' },
-  ...REVEAL_FLAG,
+  ...REVEAL_DIFF_FLAG,
   identity: {
     type: 'strings',
     value: 'FILE',
@@ -145,7 +145,7 @@ status is 1 unless the diff still has that id. Only an import that fits in one r
         format: parseFormatFlag(invocation),
         documents: parseDocumentFlag(invocation),
         asBytes: flags.bytes === true,
-        rulesOf: async prefix => writingRulesOf(await readingPoliciesOf(client, [prefix]), prefix),
+        rulesOf: async prefix => writingRulesOf(toClusterPolicies(await importer.policies()), prefix),
         prunes: flags.prune === true,
         hasEmptyStrings: flags['empty-strings'] === true,
         readStored: (prefix, segments) => importer.readStored(prefix, segments),
@@ -195,7 +195,11 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
   if (source.warnings.size > 0) progress.end();
   if (isFirst)
     for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
-  const violations = await findViolations(client, await policiesOf(client), plan.results());
+  const violations = await findViolations(
+    client,
+    toClusterPolicies(await importer.policies()),
+    plan.results(),
+  );
   printFindings();
   if (violations.length > 0) return rejectViolations('import', violations);
   if (isFirst && !flags.quiet && !flags.compare) await warnOfLowerRevision(source, client, progress);
@@ -359,7 +363,7 @@ async function previewPlan(
   total: number,
 ): Promise<number> {
   const { compare, json, quiet } = invocation.flags;
-  const isMasked = await loadMasking(invocation, client);
+  const isMasked = diffMaskingOf(await policiesOf(client), invocation.flags.reveal);
   // Scripts get outlines as the keys that they are. So does an import in batches, which may not fit in memory.
   const showsMembers = process.stdout.isTTY && !json && !quiet && plan.isOneRevision;
   // A configuration file fits in memory.

@@ -25,6 +25,7 @@ import {
 import { printError, quoteIfNeeded } from '../../program/output.ts';
 import { findingPrinter } from '../../program/warnings.ts';
 import { summarise } from '../../review/diff-output.ts';
+import { writeKeys } from '../../review/key-writes.ts';
 import { REVEAL_FLAG } from '../../review/sensitive.ts';
 import { rejectViolations } from '../../review/violations.ts';
 import { editFile } from './editor.ts';
@@ -54,6 +55,7 @@ written, the exit status is 1, and the error names a file that contains your edi
 
 A missing key is created. The final newline that most editors add is removed if the old value did not end with one, or if the
 new value of a missing or an encrypted key is a single line. With --bytes, the file is stored exactly as it was saved.
+edit refuses the slips that set refuses, and a blank in place of a secret.
 
 Like set, edit detaches a key from its lease, and warns that the key will not expire. --keep-lease keeps the lease, which must be
 your own unless you have all permissions.
@@ -79,7 +81,7 @@ every copy. A closed terminal removes that file, with your edits.
 
 async function editKey(invocation: EditInvocation, client: Client): Promise<number> {
   const [key = ''] = invocation.args;
-  const { entry, text: original, review } = await loadValue(client, key, identityOptionOf(invocation));
+  const { entry, text: original } = await loadValue(client, key, identityOptionOf(invocation));
   const { value, mod, lease } = entry;
   if (mod === 0 && key.endsWith('/'))
     printNote(
@@ -96,14 +98,18 @@ async function editKey(invocation: EditInvocation, client: Client): Promise<numb
     const isUnchanged = edited === original || bytes.equals(initialBytes);
     const condition: Condition = mod === 0 ? { absent: true } : { mod };
     const keepsLease = lease !== undefined && invocation.flags['keep-lease'] === true;
-    if (!isUnchanged) findingPrinter('edit')(review(edited));
+    const fields = {
+      key,
+      value: edited,
+      if: condition,
+      ...(keepsLease && { lease }),
+      ...messageOf(invocation),
+    };
     try {
-      if (!isUnchanged)
-        await client.set(key, edited, {
-          if: condition,
-          ...(keepsLease && { lease }),
-          ...messageOf(invocation),
-        });
+      const written = isUnchanged
+        ? undefined
+        : await writeKeys({ client }, 'set', fields, { kind: 'edit-key', plain: original });
+      findingPrinter('edit')(written?.findings ?? []);
     } catch (error) {
       if (hasCode(error, 'LEASE_NOT_FOUND'))
         printError('edit: the lease of the key has expired, or belongs to another user');

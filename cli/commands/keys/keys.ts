@@ -1,17 +1,14 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client } from '../../../client/client.ts';
-import { rejectRefusals } from '../../../client/config/refusals.ts';
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
-import { ClientError, ignoring } from '../../../client/errors.ts';
+import { ignoring } from '../../../client/errors.ts';
 import type { Entry, PageReply } from '../../../client/results.ts';
 import {
   decryptEntry,
   isEncryptedFormOf,
-  reviewRequest,
   withoutLineEndOfSecret,
 } from '../../../client/tooling/secrets/secret-keys.ts';
-import { checkSingleWrite } from '../../../client/tooling/write/single-write.ts';
 import { listingFilter } from '../../../config/document/listing.ts';
 import { findingsOfKey } from '../../../config/engine/read.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
@@ -36,6 +33,7 @@ import {
   clientCommand,
   pagesOf,
   printConfirmation,
+  printingFailure,
   reportNoResult,
   sendRequest,
 } from '../../program/command-context.ts';
@@ -53,12 +51,17 @@ import { readStdin } from '../../program/stdin.ts';
 import { findingPrinter } from '../../program/warnings.ts';
 import { strippedQuotesHint } from '../../program/windows.ts';
 import { isInteractive, promptYesNo } from '../../review/confirm.ts';
+import { writeKeys } from '../../review/key-writes.ts';
 
 const MAX_UNCONFIRMED_REMOVALS = 10;
 
 const STALE_FLAG = {
   type: 'boolean',
   about: 'read local state, which works without a leader but may be stale',
+} as const;
+
+const YES_FLAG = {
+  yes: { type: 'boolean', about: 'write even what looks like a slip, such as 30s for a number' },
 } as const;
 
 function readMode(isStale: boolean | undefined): ReadMode | undefined {
@@ -151,14 +154,14 @@ function toggleLeadingSlash(name: string): string {
 export const set = clientCommand({
   name: 'set',
   about: 'writes a key',
-  usage: 'set KEY VALUE [--bytes] [--if-changed | --if-mod N | --if-absent] [--ttl SECONDS]',
+  usage: 'set KEY VALUE [--bytes] [--if-changed | --if-mod N | --if-absent] [--ttl SECONDS] [--yes]',
   details: `Prints the key's new mod revision. If VALUE is -, the value is read from standard input. If a condition fails,
 nothing is written and the exit status is 1. An empty pipe never overwrites a value, because the command feeding it may have
 failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes. Without --bytes, a secret of one line
 loses its line end, if a policy masks or encrypts the key.
 
-A write that readers of a document would misread, such as off for an imported boolean, is refused (see
-docs/reference/documents.md).
+Without --yes, a likely slip is refused: a text for an imported boolean, number or list, a key that hides a member or spells it
+differently, a reference or a mask for a secret, or a secret that a pattern narrowly misses (see docs/reference/documents.md).
 
 --if-changed suits scripts that run repeatedly: an unchanged value causes no new revision and no watch event.
 
@@ -183,6 +186,7 @@ docs/reference/documents.md).
       value: 'FILE',
       about: 'with --if-changed: the age identity to compare an encrypted value',
     },
+    ...YES_FLAG,
     ...MESSAGE_FLAG,
   },
   arity: [1, 2],
@@ -214,21 +218,15 @@ docs/reference/documents.md).
         return 0;
       }
     }
-    const findings = await printingFailure(context, reviewRequest(context.client, 'set', { key, value }));
-    rejectRefusals(findings);
-    findings.push(...(await printingFailure(context, checkSingleWrite(context.client, key, value))));
     const condition: FieldsOf<'set'>['if'] =
       mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
-    const written = await sendRequest(context, 'set', {
-      key,
-      value,
-      if: condition,
-      ttl,
-      lease,
-      ...messageOf(invocation),
+    const fields = { key, value, if: condition, ttl, lease, ...messageOf(invocation) };
+    const { reply, findings } = await writeKeys(context, 'set', fields, {
+      kind: 'set',
+      isConfirmed: invocation.flags.yes,
     });
     const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
-    await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${written.mod}${ttlNote}`);
+    await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${reply.mod}${ttlNote}`);
     findingPrinter('set')(
       findings.filter(({ code }) => !(invocation.flags.bytes && code === 'secret-newline')),
     );
@@ -451,19 +449,8 @@ async function* listedPages(context: CommandContext, fields: FieldsOf<'list'>): 
       };
     }
   } catch (error) {
-    await rethrowReply(context, error);
+    await printingFailure(context, Promise.reject(error));
   }
-}
-
-/** With `--json`, prints the node's error first, as `sendRequest` does. */
-async function rethrowReply({ isJson }: CommandContext, error: unknown): Promise<never> {
-  if (isJson && error instanceof ClientError && error.line !== undefined) await print(error.line);
-  throw error;
-}
-
-/** For the reads that precede a write: a script with `--json` gets their error in place of that of the write. */
-function printingFailure<Result>(context: CommandContext, reading: Promise<Result>): Promise<Result> {
-  return reading.catch(error => rethrowReply(context, error));
 }
 
 async function printPage({ entries, keys = [] }: PageReply): Promise<void> {
@@ -482,16 +469,16 @@ async function printPage({ entries, keys = [] }: PageReply): Promise<void> {
 export const txn = clientCommand({
   name: 'txn',
   about: 'runs several operations atomically',
-  usage: 'txn [JSON]',
+  usage: 'txn [JSON] [--yes]',
   details: `Takes a transaction as an argument, or reads it from standard input. PROTOCOL.md has its format. Prints each
-result as a line of JSON. Exits with 1 if a condition failed.
+result as a line of JSON. Exits with 1 if a condition failed. Each branch is checked as a whole for the slips that set refuses.
 
   raftline txn <<'END'
   { "if": {"key":"/stock","value":"1"},
     "then": [{"op":"set","key":"/stock","value":"0"}, {"op":"set","key":"/orders/17","value":"me"}],
     "else": [{"op":"get","key":"/stock"}] }
   END`,
-  flags: MESSAGE_FLAG,
+  flags: { ...YES_FLAG, ...MESSAGE_FLAG },
   arity: [0, 1],
   hasSecretArgument: true,
   async perform(invocation, context) {
@@ -503,19 +490,19 @@ result as a line of JSON. Exits with 1 if a condition failed.
       );
     }
     const fields = parseTxn(arg ?? decodeTextFile(await readStdin('txn', LIMITS.line), 'standard input'));
-    const review = (then: FieldsOf<'txn'>['then']) =>
-      printingFailure(context, reviewRequest(context.client, 'txn', { then }));
-    const thenFindings = await review(fields.then);
-    const elseFindings = await review(fields.else ?? []);
-    rejectRefusals([...thenFindings, ...elseFindings]);
-    const reply = await sendRequest(context, 'txn', { ...fields, ...messageOf(invocation) });
+    const { reply, findings } = await writeKeys(
+      context,
+      'txn',
+      { ...fields, ...messageOf(invocation) },
+      { kind: 'set', isConfirmed: invocation.flags.yes },
+    );
     if (!invocation.flags.json) {
       for (const result of reply.results) await print(JSON.stringify(result));
       const outcome = fields.else === undefined ? ', and nothing was done' : '; "else" was done';
       if (!reply.succeeded)
         printError(`txn at ${context.client.address}: the conditions do not hold${outcome}`);
     }
-    findingPrinter('txn')(reply.succeeded ? thenFindings : elseFindings);
+    findingPrinter('txn')(findings);
     return reply.succeeded ? 0 : 1;
   },
 });

@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../../client/client.ts';
 import type { Policy, PolicyChange } from '../../../client/config/policies.ts';
-import { rejectRefusals } from '../../../client/config/refusals.ts';
 import { reviewPatterns } from '../../../client/tooling/policy/policy-change.ts';
 import { reviewRecipients } from '../../../config/engine/secrets.ts';
 import { checkSchemaText } from '../../../config/schema/schema-text.ts';
@@ -108,7 +107,7 @@ status is still 0.
 --sensitive only masks values on display, and is not encryption. Globs also match the members of a JSON object or list, and
 then mask the whole value: */password masks the key db while it holds {"password":"x"}. --encrypt takes the same globs, and
 needs a --recipient. Clients then encrypt these keys and members before they send them. A new list needs --yes if a stored
-secret would lose its mask or its encryption.
+key would lose its encryption, its mask or its pin, or if a new glob misses one only by case or by a dot.
 
   raftline policy set /production/ --keep-versions 50 --schema schema.json
   raftline policy set /canary/ --schema schema.json --partial
@@ -119,7 +118,7 @@ secret would lose its mask or its encryption.
       ...SETTING_FLAGS,
       yes: {
         type: 'boolean',
-        about: 'allow patterns that leave a stored secret unprotected, or policy purge for the whole store',
+        about: 'allow patterns that leave a stored key unprotected, or policy purge for the whole store',
       },
     },
     arity: [1, 2],
@@ -128,7 +127,7 @@ secret would lose its mask or its encryption.
     async set(invocation, { client }) {
       const change = parseSettings(invocation);
       const prefix = await resolvePrefix(invocation, client);
-      if (!invocation.flags.yes) rejectRefusals(await reviewPatterns(client, prefix, change));
+      await reviewPatterns(client, prefix, change, { kind: 'policy', isConfirmed: invocation.flags.yes });
       const reply = await notingLosses(invocation, client, prefix, () => client.setPolicy(prefix, change));
       if (invocation.flags.json) await print(JSON.stringify(reply));
       await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is set`);

@@ -1,6 +1,6 @@
 /* `raftline secrets encrypt`. */
 import { existsSync } from 'node:fs';
-import { rejectRefusals } from '../../../client/config/refusals.ts';
+import { judge } from '../../../client/config/review.ts';
 import { ClientError } from '../../../client/errors.ts';
 import {
   ageFileOf,
@@ -77,7 +77,7 @@ async function tokenFor(
   const ageFile = ageFileOf(secret);
   const stored = ageFile && (await findStoredToken(context, layer, ageFile, isInList));
   if (stored) return stored;
-  if (startsWithToken(secret)) rejectRefusals([{ code: 'unusable-token', keys: [key] }]);
+  if (startsWithToken(secret)) judge('set', [{ code: 'unusable-token', keys: [key] }]);
   const broken = ruleBrokenBy(secret, layer, place);
   if (broken !== undefined) reject(describeViolation({ ...broken, key }));
   const isTyped = TYPED_FORMATS.includes(formatOf(layer.file) ?? 'yaml') || hasDeclaredType(layer, place);

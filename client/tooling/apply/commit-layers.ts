@@ -6,12 +6,12 @@
  */
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Write } from '../../../config/engine/plan.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import type { Client } from '../../client.ts';
 import { type ApplyOptions, commit, dryRun, fitsOneRevision } from '../../config/commit.ts';
 import { DIFF_ID_LENGTH } from '../../config/diff-id.ts';
 import { lockKeyOf } from '../../config/layer-records.ts';
+import { exemptFromReview, type ReviewedWrite } from '../../config/review.ts';
 import { contextOfClient } from '../../config/target.ts';
 import { localError } from '../../errors.ts';
 import { flatSettingsOf, MANAGED_SETTINGS } from './members.ts';
@@ -95,7 +95,10 @@ export async function commitLayers(
     const locks = guarded.map(({ layer }) => ({ key: lockKeyOf(layer.prefix), before: undefined }));
     const { rev } = await commit(
       context,
-      { writes: locks.map(lock => ({ ...lock, after: { value: '' }, lease: lease.id })), conditions },
+      {
+        writes: locks.map(lock => exemptFromReview({ ...lock, after: { value: '' }, lease: lease.id })),
+        conditions,
+      },
       options,
     );
     for (const { layer } of plans.filter(changesPolicy)) {
@@ -106,7 +109,7 @@ export async function commitLayers(
       else await client.setPolicy(layer.prefix, settings, { signal: lease.lost });
       onPolicySet(layer.prefix);
     }
-    const releases = locks.map(lock => ({ ...lock, after: undefined, guard: rev }));
+    const releases = locks.map(lock => exemptFromReview({ ...lock, after: undefined, guard: rev }));
     return await commit(context, { writes: [...writes, ...releases], conditions: dataUnchanged }, options);
   } finally {
     // The lease expires anyway, and this error must not replace the result.
@@ -126,8 +129,10 @@ async function checkPoliciesUnchanged(client: Client, plans: readonly LayerPlan[
   }
 }
 
-export function writesOf(plans: readonly LayerPlan[]): Write[] {
+export function writesOf(plans: readonly LayerPlan[]): ReviewedWrite[] {
   return plans.flatMap(({ writes, recordWrite, provenanceWrites }) =>
-    recordWrite === undefined ? provenanceWrites : [...writes, recordWrite, ...provenanceWrites],
+    recordWrite === undefined
+      ? provenanceWrites.map(exemptFromReview)
+      : [...writes, ...[recordWrite, ...provenanceWrites].map(exemptFromReview)],
   );
 }

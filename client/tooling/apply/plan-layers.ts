@@ -2,12 +2,14 @@
 
 import { EMPTY_OUTLINE, outlineKeyOf } from '../../../config/document/outline.ts';
 import type { JsonParser } from '../../../config/document/tree.ts';
-import { type Plan, plan, type Target, type Write } from '../../../config/engine/plan.ts';
+import type { Plan, Target, Write } from '../../../config/engine/plan.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
 import { lockKeyOf, provenanceKeyOf, recordKeyOf } from '../../config/layer-records.ts';
+import { type ReviewedPlan, review } from '../../config/review.ts';
 import { contextOfClient, loadPolicies, loadTarget } from '../../config/target.ts';
-import { backOff, type ClientContext } from '../../context/context.ts';
+import type { ReplyTo } from '../../connection/call.ts';
+import { backOff } from '../../context/context.ts';
 import { localError } from '../../errors.ts';
 import type { Entry } from '../../results.ts';
 import { LayerSource, type ProvenanceConflict } from './layer-source.ts';
@@ -36,7 +38,7 @@ export interface WantedLayer {
   readonly removal?: { readonly except: readonly string[] };
 }
 
-export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Plan {
+export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends ReviewedPlan {
   readonly layer: Layer;
   readonly storedSettings: FlatMembers;
   readonly changes: LayerChanges;
@@ -78,12 +80,15 @@ export async function planLayers<Layer extends WantedLayer>(
   const readAll = (keyOf: (prefix: string) => string): Promise<Entry[]> =>
     Promise.all(layers.map(({ prefix }) => client.get(keyOf(prefix))));
   for (let attempt = 1; ; attempt += 1) {
-    const { rev } = await client.get(recordKeyOf(first.prefix));
-    const policies = await loadPolicies(context);
-    const targets = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix, policies)));
+    const [{ rev }, user] = await Promise.all([
+      client.get(recordKeyOf(first.prefix)),
+      context.request('whoami', {}),
+    ]);
+    const loading = loadPolicies(context);
+    const targets = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix, loading)));
     // A run replaces its locks by records in one revision. So in this order, any run since `rev` shows in one of them.
-    const [locks, records] = [await readAll(lockKeyOf), await readAll(recordKeyOf)];
-    const provenances = await readAll(provenanceKeyOf);
+    const locks = await readAll(lockKeyOf);
+    const [records, provenances] = await Promise.all([readAll(recordKeyOf), readAll(provenanceKeyOf)]);
     if (
       locks.every(({ lease }) => lease === undefined) &&
       [...records, ...provenances].every(({ mod }) => mod <= rev)
@@ -97,7 +102,7 @@ export async function planLayers<Layer extends WantedLayer>(
         };
         return planLayer(layer, stored as StoredLayer, source, parseJson);
       });
-      return { plans: await withoutForbiddenWrites(context, plans), policies };
+      return { plans: withoutForbiddenWrites(user, plans), policies: await loading };
     }
     if (attempt === 1) onWait();
     await backOff(context, attempt);
@@ -105,14 +110,12 @@ export async function planLayers<Layer extends WantedLayer>(
 }
 
 /** A user with only read permission can run `apply` to check that the store is up to date. */
-async function withoutForbiddenWrites<Planned extends LayerPlan>(
-  context: ClientContext,
+function withoutForbiddenWrites<Planned extends LayerPlan>(
+  { access, all, write }: ReplyTo<'whoami'>,
   plans: readonly Planned[],
-): Promise<readonly Planned[]> {
+): readonly Planned[] {
   const optionalWritesOf = ({ isOptional, recordWrite, provenanceWrites }: Planned): Write[] =>
     isOptional ? [recordWrite ?? [], provenanceWrites].flat() : [];
-  if (plans.flatMap(optionalWritesOf).length === 0) return plans;
-  const { access, all, write } = await context.request('whoami', {});
   const mayWrite = ({ key }: Write): boolean =>
     !access || all || write.some(prefix => key.startsWith(prefix));
   return plans.map(plan => (optionalWritesOf(plan).every(mayWrite) ? plan : { ...plan, ...KEEP_RECORD }));
@@ -136,7 +139,7 @@ function planLayer<Layer extends WantedLayer>(
   const values = new Map([...layer.values].map(([key, value]) => [key, { value }]));
   // Readers take a layer without any key for a missing one.
   if (values.size === 0 && !removal) values.set(outlineKeyOf(prefix), { value: EMPTY_OUTLINE });
-  const planned = plan({ ...target, policies }, { kind: 'apply', values, removes: isInLayer });
+  const planned = review({ ...target, policies }, { kind: 'apply', values, removes: isInLayer });
   const writes = planned.writes.filter(({ key }) => isInLayer(key));
 
   const texts = new Map<string, string>();

@@ -1,13 +1,11 @@
-import type { Finding } from '../../../config/engine/findings.ts';
-import { type PlanPolicy, plan, type Version } from '../../../config/engine/plan.ts';
+import type { PlanPolicy, Version } from '../../../config/engine/plan.ts';
 import type { Identity } from '../../age/identity.ts';
 import { changePlanOf, type PlanWithFindings } from '../../config/change-plan.ts';
-import { rejectRefusals } from '../../config/refusals.ts';
 import {
   contextOfClient,
   type IdentityOption,
   identityFrom,
-  loadWritePolicies,
+  loadPolicies,
   targetOf,
 } from '../../config/target.ts';
 import { readState } from '../../keys/key-state.ts';
@@ -17,8 +15,6 @@ export interface EditedValue {
   readonly entry: Entry;
   /** What the editor shows. */
   readonly text: string;
-  /** The findings about storing a new text. Throws if a rule forbids that. */
-  review(text: string): readonly Finding[];
 }
 
 export interface EditedDocument {
@@ -35,24 +31,12 @@ export async function loadValue(
 ): Promise<EditedValue> {
   const context = contextOfClient(client);
   const identity = identityFrom(context, options);
-  const entry: Entry = { ...(await context.request('get', { key })), key };
-  const policies = await loadWritePolicies(context, key);
-  // A lease is no reason to leave a key alone that the user has named.
-  const stored = await decrypted(identity, policies, key, { value: entry.value, mod: entry.mod });
-  const target = { base: key, entries: new Map(entry.value === null ? [] : [[key, stored]]), policies };
-  return {
-    entry,
-    text: stored.plain ?? stored.value ?? '',
-    review(value) {
-      const { findings } = plan(target, {
-        kind: 'edit',
-        values: new Map([[key, { value }]]),
-        isVerbatim: true,
-      });
-      rejectRefusals(findings);
-      return findings;
-    },
-  };
+  const [entry, policies] = await Promise.all([
+    context.request('get', { key }),
+    identity ? loadPolicies(context) : [],
+  ]);
+  const { plain, value } = await decrypted(identity, policies, key, entry);
+  return { entry: { ...entry, key }, text: plain ?? value ?? '' };
 }
 
 /** The keys with a lease, and the paths that a document has no name for, are left alone. */

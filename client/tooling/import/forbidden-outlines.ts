@@ -2,16 +2,16 @@
 
 import { hasOutlineName } from '../../../config/document/listing.ts';
 import { findFirstRecords } from '../../../config/document/outline-changes.ts';
-import type { Plan } from '../../../config/engine/plan.ts';
-import type { ClientContext } from '../../context/context.ts';
-import { ignoreUnsupported } from '../../errors.ts';
+import type { ReviewedPlan } from '../../config/review.ts';
+import type { ReplyTo } from '../../connection/call.ts';
 
 /** An outline stays in the plan if it contradicts the stored one, since the import would otherwise do less in silence. */
-export async function withoutForbiddenOutlines(
-  context: ClientContext,
-  plan: Plan,
+export function withoutForbiddenOutlines(
+  user: ReplyTo<'whoami'> | undefined,
+  plan: ReviewedPlan,
   fileKeys: readonly string[],
-): Promise<Plan> {
+): ReviewedPlan {
+  if (user === undefined || !user.access || user.all) return plan;
   const optional = findFirstRecords(
     new Map(
       plan.writes.map(({ key, before, after }) => [
@@ -20,9 +20,6 @@ export async function withoutForbiddenOutlines(
       ]),
     ),
   );
-  if (optional.size === 0) return plan;
-  const user = await context.request('whoami', {}).catch(ignoreUnsupported);
-  if (user === undefined || !user.access || user.all) return plan;
   const mayWrite = (key: string): boolean => user.write.some(prefix => key.startsWith(prefix));
   // A reviewer who may only read needs the diff of whoever will write it, with the same id.
   if (!fileKeys.some(key => !hasOutlineName(key) && mayWrite(key))) return plan;

@@ -5,26 +5,19 @@
 
 import { directoriesOf, directoryOutlinedBy, isOutline } from '../../../config/document/outline.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
-import {
-  findListTails,
-  type ImportGoal,
-  type Plan,
-  plan,
-  type Target,
-  type Version,
-  type Write,
-} from '../../../config/engine/plan.ts';
+import { findListTails, type ImportGoal, type Target, type Version } from '../../../config/engine/plan.ts';
 import { mayBeRefused, secretsOf } from '../../../config/engine/secrets.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { excerpt } from '../../../src/wire/text.ts';
 import type { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
-import { rejectRefusals } from '../../config/refusals.ts';
+import { exemptFromReview, type ReviewedPlan, type ReviewedWrite, review } from '../../config/review.ts';
 import { byKey, contextOfClient, withoutReencryptions } from '../../config/target.ts';
+import type { ReplyTo } from '../../connection/call.ts';
 import type { ClientContext } from '../../context/context.ts';
 import { WITH_OUTLINES } from '../../context/outlines.ts';
-import { ignoring } from '../../errors.ts';
+import { ignoreUnsupported, ignoring } from '../../errors.ts';
 import { batchesOf } from '../../keys/batches.ts';
 import { rangeOfPrefix } from '../../keys/key-selection.ts';
 import { readSurroundings } from '../../keys/surroundings.ts';
@@ -93,7 +86,7 @@ interface Pruned {
   readonly planned: Map<string, Version>;
   /** The secrets whose values did not fit in `planned`. They stay. */
   readonly kept: string[];
-  readonly others: Write[];
+  readonly others: ReviewedWrite[];
   /** How many keys without a lease the prefix has. */
   readonly storedCount: number;
 }
@@ -121,6 +114,10 @@ interface Document {
   readonly values: Map<string, Version>;
   readonly segments: string[];
   readonly members: StoredMembers;
+  /** The keys around the prefix, and the prefix itself if the source has it as a key. */
+  readonly around: readonly Entry[];
+  /** Only for a configuration file. */
+  readonly user: ReplyTo<'whoami'> | undefined;
 }
 
 /** Plans one attempt of an import. */
@@ -144,10 +141,15 @@ export class ImportPlanner {
     const base = request.prefix ?? commonDirectoryOf(keys);
     const names = [...keys, ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
     const segments = [...names, ...(request.file?.segments ?? []), ...listSegmentsOf(names, request.file)];
-    const members = values && (await this.#readMembers(base, segments, values));
-    return values && members
-      ? this.#planDocument(base, { values, segments, members })
-      : this.#planBulkData(base);
+    if (values === undefined) return this.#planBulkData(base);
+    const [members, surroundings, own, user] = await Promise.all([
+      this.#readMembers(base, segments, values),
+      readSurroundings(this.#context, base, {}),
+      readEntries(this.#context, values.has(base) ? [base] : []),
+      request.file && this.#context.request('whoami', {}).catch(ignoreUnsupported),
+    ]);
+    if (members === undefined) return this.#planBulkData(base);
+    return this.#planDocument(base, { values, segments, members, around: [...surroundings, ...own], user });
   }
 
   /** A file is merged with the outlines of its own objects even if not all members around it can be read. */
@@ -173,14 +175,14 @@ export class ImportPlanner {
     return { rev: members?.rev ?? 0, entries, isPartial: true };
   }
 
-  async #planDocument(base: string, { values, segments, members }: Document): Promise<ImportPlan> {
+  async #planDocument(
+    base: string,
+    { values, segments, members, around, user }: Document,
+  ): Promise<ImportPlan> {
     const keys = [...values.keys()];
     const pruned = await this.#findPruned(base, members.entries);
     const entries = new Map(pruned?.planned);
-    // The prefix itself is a key without a segment.
-    const own = await readEntries(this.#context, values.has(base) ? [base] : []);
-    for (const entry of [...(await readSurroundings(this.#context, base, {})), ...members.entries, ...own])
-      entries.set(entry.key, entry);
+    for (const entry of [...around, ...members.entries]) entries.set(entry.key, entry);
     const rev = Math.min(members.rev, this.#basis.parsedAgainst?.rev ?? members.rev);
     const tail = this.#findTail(base, entries, keys);
     // An outline or a shorter list depends on the members beside those that are written.
@@ -190,7 +192,7 @@ export class ImportPlanner {
     const goal = { values, ...this.#pruningGoal(base, pruned, tail) };
     const guarded = members.isPartial ? {} : { guarded: { rev, ranges } };
     const whole = await this.#planGoal({ base, entries, ...guarded }, goal);
-    const planned = this.#request.file ? await withoutForbiddenOutlines(this.#context, whole, keys) : whole;
+    const planned = withoutForbiddenOutlines(user, whole, keys);
     return this.#assemble(planned, pruned, [planned], () => resultsOf(planned, keys));
   }
 
@@ -216,20 +218,19 @@ export class ImportPlanner {
     const { policies } = this.#basis;
     const hasRules = !isExport || policies.some(({ forbidden }) => forbidden);
     if (hasRules && (summary?.mayBeRefused(policies) ?? true))
-      for await (const _ of this.#planBatches(this.#suspects()));
+      for await (const _ of this.#planBatches(({ key, value }) => mayBeRefused(policies, key, value)));
     const pruned = await this.#findPruned(base, []);
     const goal = { values: new Map(), ...this.#pruningGoal(base, pruned), isVerbatim: true };
     const planned = await this.#planGoal({ base, entries: new Map(pruned?.planned) }, goal);
     return this.#assemble(planned, pruned, this.#planBatches(), () => this.#bulkResults());
   }
 
-  async *#suspects(): AsyncGenerator<ImportedKey> {
-    for await (const item of this.#request.keys())
-      if (mayBeRefused(this.#basis.policies, item.key, item.value)) yield item;
-  }
-
-  async *#planBatches(keys = this.#request.keys()): AsyncGenerator<Plan> {
-    for await (const batch of batchesOf(keys, ({ key, value }) => [{ op: 'set', key, value }])) {
+  /** Skips the batches without a wanted key. The others stay whole, since a rule may compare their keys. */
+  async *#planBatches(isWanted = (_: ImportedKey) => true): AsyncGenerator<ReviewedPlan> {
+    for await (const batch of batchesOf(this.#request.keys(), ({ key, value }) => [
+      { op: 'set', key, value },
+    ])) {
+      if (!batch.some(isWanted)) continue;
       const values = new Map(batch.map(({ key, value }) => [key, { value }]));
       const entries = byKey(await readBatch(this.#context, [...values.keys()]));
       yield this.#planGoal({ base: '', entries }, { values, isVerbatim: true });
@@ -256,13 +257,13 @@ export class ImportPlanner {
   async #planGoal(
     stored: Omit<Target, 'policies'>,
     goal: Omit<ImportGoal, 'kind' | 'parseJson'>,
-  ): Promise<Plan> {
+  ): Promise<ReviewedPlan> {
     const { isExport, parseJson, isReviewed } = this.#request;
     const { policies, identity, parsedAgainst } = this.#basis;
     const target = { ...stored, policies };
     const values = await withoutReencryptions(target, goal.values, identity);
     const mergedMods = parsedAgainst?.objectMods;
-    const planned = plan(target, {
+    return review(target, {
       ...goal,
       kind: 'import',
       values,
@@ -271,15 +272,13 @@ export class ImportPlanner {
       isReviewed,
       mergedMods,
     });
-    rejectRefusals(planned.findings);
-    return planned;
   }
 
   /** Takes the removals and conditions from `planned`, and the values to set from `batches`. */
   #assemble(
-    planned: Plan,
+    planned: ReviewedPlan,
     pruned: Pruned | undefined,
-    batches: Iterable<Plan> | AsyncIterable<Plan>,
+    batches: Iterable<ReviewedPlan> | AsyncIterable<ReviewedPlan>,
     importedKeys: () => Iterable<ImportedKey> | AsyncIterable<ImportedKey>,
   ): ImportPlan {
     const { maskedKeys, isReviewed, onProgress } = this.#request;
@@ -292,7 +291,7 @@ export class ImportPlanner {
     if (pruned?.kept.length) findings.push({ code: 'secret-kept', keys: pruned.kept });
     const counts = { imported: 0, unchanged: maskedKeys.length, removed: 0 };
 
-    async function* sets(): AsyncGenerator<Write> {
+    async function* sets(): AsyncGenerator<ReviewedWrite> {
       const codes = new Set<string>();
       for await (const batch of batches) {
         for (const finding of batch === planned ? [] : batch.findings) {
@@ -323,7 +322,7 @@ export class ImportPlanner {
     if (request.prune === undefined) return undefined;
     const { sourceKeys, showsValues } = request.prune;
     const planned = new Map<string, Version>();
-    const others: Write[] = [];
+    const others: ReviewedWrite[] = [];
     const kept: string[] = [];
     const comparedKeys = new Set(compared.map(({ key }) => key));
     let [storedCount, secretChars] = [0, 0];
@@ -341,7 +340,9 @@ export class ImportPlanner {
         kept.push(key);
       } else {
         const guard = request.isReviewed ? entry.mod : undefined;
-        others.push({ key, before: showsValues ? entry : undefined, after: undefined, guard });
+        others.push(
+          exemptFromReview({ key, before: showsValues ? entry : undefined, after: undefined, guard }),
+        );
       }
     }
     return { planned, kept, others, storedCount };
@@ -373,7 +374,7 @@ async function readIfSmall(keys: AsyncIterable<ImportedKey>): Promise<Map<string
 }
 
 /** The values that a plan sets or finds unchanged: the outlines, and then the others in the order of `keys`. */
-function resultsOf({ writes, unchanged = new Map() }: Plan, keys: readonly string[]): ImportedKey[] {
+function resultsOf({ writes, unchanged = new Map() }: ReviewedPlan, keys: readonly string[]): ImportedKey[] {
   const texts = new Map(unchanged);
   for (const { key, after } of writes) if (after !== undefined) texts.set(key, after.value ?? '');
   const results = [...new Set([...keys, ...texts.keys()])].flatMap(key => {

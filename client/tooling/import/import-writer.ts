@@ -1,6 +1,6 @@
 /* Applies the writes of an import: in one revision if they fit, and otherwise in batches while they are being planned. */
 
-import type { Plan, Write } from '../../../config/engine/plan.ts';
+import type { Plan } from '../../../config/engine/plan.ts';
 import { LARGE_LIMITS } from '../../../src/wire/limits.ts';
 import {
   type ApplyOptions,
@@ -12,6 +12,7 @@ import {
   operationOf,
 } from '../../config/commit.ts';
 import { diffIdOf } from '../../config/diff-id.ts';
+import type { ReviewedWrite } from '../../config/review.ts';
 import type { ClientContext } from '../../context/context.ts';
 import { hasCode, ignoring } from '../../errors.ts';
 import { batchesOf } from '../../keys/batches.ts';
@@ -24,8 +25,8 @@ export interface ImportCounts {
 }
 
 export interface ImportWrites extends Pick<Plan, 'conditions'> {
-  readonly sets: AsyncGenerator<Write>;
-  readonly removals: readonly Write[];
+  readonly sets: AsyncGenerator<ReviewedWrite>;
+  readonly removals: readonly ReviewedWrite[];
   /** A reviewed change is never split into batches. */
   readonly isReviewed: boolean;
   /** The writer updates these, and then calls `onProgress`. */
@@ -37,7 +38,7 @@ export class ImportWriter {
   readonly #context: ClientContext;
   readonly writes: ImportWrites;
   /** The first changes. Reading stops when they no longer fit in one revision. */
-  readonly #head: Write[] = [];
+  readonly #head: ReviewedWrite[] = [];
   #isOneRevision = false;
 
   static async read(context: ClientContext, writes: ImportWrites): Promise<ImportWriter> {
@@ -56,7 +57,7 @@ export class ImportWriter {
   }
 
   /** Unless the plan is one revision, this can be iterated only once. */
-  async *changes(removals = this.writes.removals): AsyncGenerator<Write> {
+  async *changes(removals = this.writes.removals): AsyncGenerator<ReviewedWrite> {
     yield* this.#head;
     yield* this.writes.sets;
     yield* removals;
@@ -112,7 +113,7 @@ export class ImportWriter {
     return true;
   }
 
-  get #wholeChange(): Write[] {
+  get #wholeChange(): ReviewedWrite[] {
     return [...this.#head, ...this.writes.removals];
   }
 
@@ -129,7 +130,7 @@ export class ImportWriter {
 
   /** Stages before 4 have no transactions, so there the keys are written one by one. */
   async #commit(
-    changes: readonly Write[],
+    changes: readonly ReviewedWrite[],
     options: ApplyOptions,
     conditions: Plan['conditions'] = [],
   ): Promise<boolean> {

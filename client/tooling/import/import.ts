@@ -5,13 +5,14 @@ import { isJsonObject } from '../../../config/document/json-members.ts';
 import type { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
 import type { ApplyOptions } from '../../config/commit.ts';
+import { withForbiddenSecrets } from '../../config/layer-records.ts';
+import type { Policy } from '../../config/policies.ts';
 import {
   byKey,
   contextOfClient,
   type IdentityOption,
   identityFrom,
   loadPolicies,
-  loadWritePolicies,
 } from '../../config/target.ts';
 import { backOff, type ClientContext } from '../../context/context.ts';
 import { hasCode, ignoring } from '../../errors.ts';
@@ -37,6 +38,7 @@ export class Importer {
   readonly #context: ClientContext;
   readonly #identity: Identity | undefined;
   #parsedAgainst: ParsedAgainst | undefined;
+  #policies: Promise<Policy[]> | undefined;
   #attempts = 0;
   #equalAttempts = 0;
   #lastWrites = '';
@@ -47,6 +49,12 @@ export class Importer {
     this.#identity = identityFrom(this.#context, options);
   }
 
+  /** They are read once for each attempt. */
+  policies(): Promise<Policy[]> {
+    this.#policies ??= loadPolicies(this.#context);
+    return this.#policies;
+  }
+
   /** The stored texts that decide how a file is converted to keys, by path. */
   async readStored(prefix: string, segments: readonly string[]): Promise<Map<string, string>> {
     const { rev, entries = [] } = (await readMembers(this.#context, prefix, segments)) ?? {};
@@ -54,7 +62,7 @@ export class Importer {
     const objectMods = new Map<string, number>();
     // The file's members are merged into a stored JSON object, even into an encrypted one.
     const identity = entries.some(({ value }) => isCiphertext(value ?? '')) ? this.#identity : undefined;
-    const policies = identity === undefined ? [] : await loadPolicies(this.#context);
+    const policies = identity === undefined ? [] : await this.policies();
     for (const { key, value, mod } of entries) {
       const stored = value ?? '';
       const plain = isCiphertext(stored)
@@ -86,7 +94,7 @@ export class Importer {
   }
 
   async plan(request: ImportRequest): Promise<ImportPlan> {
-    const policies = await loadWritePolicies(this.#context, request.prefix ?? '');
+    const policies = await withForbiddenSecrets(this.#context, await this.policies(), [request.prefix ?? '']);
     const basis = { policies, identity: this.#identity, parsedAgainst: this.#parsedAgainst };
     return new ImportPlanner(this.#client, request, basis).plan();
   }
@@ -98,6 +106,7 @@ export class Importer {
   async apply(writer: ImportWriter, options: ApplyOptions): Promise<boolean> {
     const { counts, conditions, isReviewed } = writer.writes;
     this.#attempts += 1;
+    this.#policies = undefined;
     const mayRetry = !isReviewed && this.#attempts < MAX_ATTEMPTS;
     const isGuarded = mayRetry && conditions.length > 0 && this.#equalAttempts < MAX_EQUAL_ATTEMPTS;
     try {

@@ -1,18 +1,18 @@
 import { policiesNear } from '../../../config/document/policy-index.ts';
-import { mayHoldToken } from '../../../config/document/token.ts';
 import type { PlanPolicy } from '../../../config/engine/plan.ts';
+import { isSuspectAnywhere } from '../../../config/engine/secrets.ts';
 import { commonPrefixOf } from '../../keys/prefixes.ts';
 import { comparedCharsOf, MAX_COMPARED_CHARS } from '../read/stored-members.ts';
 
 /** What the pass that validates the source of an import has seen. It spares the planner its own passes over bulk data. */
 export class SourceSummary {
   #comparedChars = 0;
-  #hasTokens = false;
+  #hasSuspects = false;
   #commonPrefix: string | undefined;
 
   add(key: string, value: string): void {
     this.#comparedChars += comparedCharsOf(key, value);
-    this.#hasTokens ||= mayHoldToken(value);
+    this.#hasSuspects ||= isSuspectAnywhere(value);
     this.#commonPrefix = commonPrefixOf(this.#commonPrefix ?? key, key);
   }
 
@@ -24,6 +24,9 @@ export class SourceSummary {
   /** False if `mayBeRefused` is false for every key. */
   mayBeRefused(policies: readonly PlanPolicy[]): boolean {
     const near = policiesNear(policies, this.#commonPrefix ?? '');
-    return this.#hasTokens || near.some(({ encrypt, forbidden }) => (encrypt ?? forbidden) !== undefined);
+    return (
+      this.#hasSuspects ||
+      near.some(({ encrypt, sensitive, forbidden }) => (encrypt ?? sensitive ?? forbidden) !== undefined)
+    );
   }
 }

@@ -6,7 +6,7 @@ import {
 } from '../../../config/document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../../config/document/paths.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
-import { type Plan, plan, type Version, type Write } from '../../../config/engine/plan.ts';
+import type { Version, Write } from '../../../config/engine/plan.ts';
 import { partitionPoint } from '../../../src/collections/partition-point.ts';
 import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
@@ -14,7 +14,7 @@ import { endsWithName, excerpt, keyBytes } from '../../../src/wire/text.ts';
 import type { Client } from '../../client.ts';
 import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from '../../config/commit.ts';
 import type { Policy } from '../../config/policies.ts';
-import { rejectRefusals } from '../../config/refusals.ts';
+import { type ReviewedPlan, type ReviewedWrite, review } from '../../config/review.ts';
 import { byKey, contextOfClient, loadWritePolicies } from '../../config/target.ts';
 import type { ClientContext } from '../../context/context.ts';
 import { WITH_OUTLINES } from '../../context/outlines.ts';
@@ -56,7 +56,7 @@ export class KeyMover {
   /** The values and outlines around the old and the new name. */
   #surroundings = new Map<string, Entry>();
   /** The changes to those outlines. They are committed with the first batch. */
-  #outerWrites: readonly Write[] = [];
+  #outerWrites: readonly ReviewedWrite[] = [];
   #policies: readonly Policy[] = [];
   #hasOutlines = false;
 
@@ -105,11 +105,13 @@ export class KeyMover {
   /** Plans the whole move without writing, and resolves with its findings. Rejects if a rule forbids it. */
   async review(): Promise<Finding[]> {
     const context = this.#context;
-    this.#policies = await loadWritePolicies(context, this.#to);
-    const outer = [
-      ...(await readOuterOutlines(context, this.#from, {})),
-      ...(await readSurroundings(context, this.#to, {})),
-    ];
+    const [policies, ...around] = await Promise.all([
+      loadWritePolicies(context, this.#to),
+      readOuterOutlines(context, this.#from, {}),
+      readSurroundings(context, this.#to, {}),
+    ]);
+    this.#policies = policies;
+    const outer = around.flat();
     // A member whose name has a slash may arrive in an outline below the new name.
     const arrivals = this.#plan([], byKey(outer)).writes.flatMap(({ key, before }) => (before ? [] : key));
     this.#surroundings = byKey([...outer, ...(await readEntries(context, arrivals))]);
@@ -136,7 +138,6 @@ export class KeyMover {
         findings.push(...planned.findings.filter(({ code }) => code === 'secret-lost'));
       }
     }
-    rejectRefusals(findings);
     return findings;
   }
 
@@ -160,18 +161,22 @@ export class KeyMover {
       yield* this.#moveBatch(batch, options);
   }
 
-  #plan(batch: readonly Entry[], entries: ReadonlyMap<string, Version>, policies = this.#policies): Plan {
+  #plan(
+    batch: readonly Entry[],
+    entries: ReadonlyMap<string, Version>,
+    policies = this.#policies,
+  ): ReviewedPlan {
     const from = this.#from;
     const keys = endsWithName(from) ? { key: from, recursive: true } : from;
     const selects = (key: string) => isSelected(keys, key);
-    return plan(
+    return review(
       { base: this.#to, entries, policies },
       { kind: 'move', from, selects, moved: byKey(batch), overwrites: this.#overwrites },
     );
   }
 
   /** The writes depend only on the outlines that moved ones are merged into. */
-  #writesFor(batch: readonly Entry[]): readonly Write[] {
+  #writesFor(batch: readonly Entry[]): readonly ReviewedWrite[] {
     return this.#plan(batch, this.#destinationAt(batch.map(({ key }) => this.#newKeyOf(key))), []).writes;
   }
 

@@ -1,48 +1,46 @@
-/* Reviews new lists of sensitive or encrypted patterns against the stored secrets. */
+/* Reviews the new lists of patterns of a policy against the stored keys. */
 
 import type { Finding } from '../../../config/engine/findings.ts';
-import { unprotectedSecrets } from '../../../config/engine/secrets.ts';
+import { findPatternProblems, PATTERN_SETTINGS } from '../../../config/engine/plan.ts';
 import type { Client } from '../../client.ts';
-import type { PolicyChange } from '../../config/policies.ts';
+import type { Policy, PolicyChange } from '../../config/policies.ts';
+import { judge } from '../../config/review.ts';
 import { contextOfClient, loadPolicies } from '../../config/target.ts';
+import { hasCode } from '../../errors.ts';
 import { readSurroundings } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
 
-/** Finds the stored secrets that a new list would not protect. Whoever clears a list means that, so it is no finding. */
+/** Rejects if a rule forbids the change. Whoever removes a list with null means that, unlike one who empties it. */
 export async function reviewPatterns(
   client: Client,
   prefix: string,
-  { sensitive, encrypt }: PolicyChange,
+  change: PolicyChange,
+  {
+    kind,
+    isConfirmed,
+  }: { readonly kind: 'policy' | 'edit-policy'; readonly isConfirmed?: boolean | undefined },
 ): Promise<Finding[]> {
-  if (!sensitive && !encrypt) return [];
+  if (!PATTERN_SETTINGS.some(setting => change[setting])) return [];
   const policies = await loadPolicies(contextOfClient(client));
   const stored = policies.find(policy => policy.prefix === prefix);
-  const old = {
-    ...stored,
-    prefix,
-    sensitive: sensitive === null ? undefined : stored?.sensitive,
-    encrypt: encrypt === null ? undefined : stored?.encrypt,
-  };
-  const next = { ...old, sensitive: sensitive ?? old.sensitive, encrypt: encrypt ?? old.encrypt };
-  if (includesAll(next.sensitive, old.sensitive) && includesAll(next.encrypt, old.encrypt)) return [];
+  let old: Policy = { ...stored, prefix };
+  for (const setting of PATTERN_SETTINGS)
+    if (change[setting] === null) old = { ...old, [setting]: undefined };
+  let next = old;
+  for (const setting of PATTERN_SETTINGS) next = { ...next, [setting]: change[setting] ?? old[setting] };
+  if (PATTERN_SETTINGS.every(setting => String(old[setting] ?? '') === String(next[setting] ?? '')))
+    return [];
   const others = policies.filter(policy => policy !== stored);
-  const [before, after] = [
-    [...others, old],
-    [...others, next],
-  ];
-  const keys: string[] = [];
-  for await (const { key, value } of entriesOf(client, prefix))
-    for (const secret of unprotectedSecrets(value, { key, policies: before }, { key, policies: after }))
-      keys.push(secret);
-  return keys.length === 0 ? [] : [{ code: 'secret-unprotected', keys, by: 'patterns' }];
-}
-
-function includesAll(patterns: readonly string[] = [], wanted: readonly string[] = []): boolean {
-  return wanted.every(pattern => patterns.includes(pattern));
+  return judge(kind, await findPatternProblems(others, [old, next], entriesOf(client, prefix)), isConfirmed);
 }
 
 /** A JSON object in `/app`, or further up, can have members under `/app/`. */
 async function* entriesOf(client: Client, prefix: string): AsyncGenerator<Entry> {
   yield* await readSurroundings(contextOfClient(client), prefix, {});
-  yield* client.list(prefix, { values: true });
+  try {
+    yield* client.list(prefix, { values: true });
+  } catch (error) {
+    // The change itself names the permission that it needs.
+    if (!hasCode(error, 'DENIED')) throw error;
+  }
 }

@@ -1,4 +1,4 @@
-/* Reads only the keys that an import can affect. The other keys of its prefix may be millions, busy or unreadable. */
+/* Reads only the keys that a change can affect. The other keys of its prefix may be millions, busy or unreadable. */
 
 import { OUTLINE_NAME } from '../../../config/document/outline.ts';
 import { partitionPoint } from '../../../src/collections/partition-point.ts';
@@ -9,11 +9,14 @@ import { keyBytes } from '../../../src/wire/text.ts';
 import type { ClientContext } from '../../context/context.ts';
 import { hasCode, ignoreUnsupported, ignoring } from '../../errors.ts';
 import { rangeOfPrefix } from '../../keys/key-selection.ts';
+import { readTogether } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
 
 /** Both sides are compared in memory. More than this is bulk data, which is imported batch by batch. */
 export const MAX_COMPARED_CHARS = 16 * 1_048_576;
 const OVERHEAD_CHARS_PER_KEY = 256;
+/** A `txn` is cheaper for more keys. But the client treats it as a write: it may wait for a session, or not be retried. */
+const MAX_SINGLE_READS = 32;
 
 export interface StoredMembers {
   /** The revision at which reading began. */
@@ -163,15 +166,27 @@ async function readPage(
   return { entries: page.entries.filter(({ key }) => wanted.has(key)), unread: keys.slice(end) };
 }
 
-/** Reads keys concurrently. Reads that fail because of the rate quota are retried sequentially. */
-export async function readEntries(context: ClientContext, keys: readonly string[]): Promise<Entry[]> {
-  const read = async (key: string): Promise<Entry> => ({ ...(await context.request('get', { key })), key });
-  const results = await Promise.allSettled(keys.map(read));
+export function readEntries(context: ClientContext, keys: readonly string[]): Promise<Entry[]> {
+  return readTogether(keys, key => getEntry(context, key));
+}
+
+/** Reads keys that may lie far apart. Leaves out those that are invalid, or that the user may not read. */
+export async function readScattered(context: ClientContext, keys: readonly string[]): Promise<Entry[]> {
+  const ignoreRejection = ignoring('DENIED', 'BAD_REQUEST', 'TOO_LARGE', 'UNKNOWN_OP', 'WRONG_STAGE');
+  const getEach = (names: readonly string[]) =>
+    readTogether(names, key => getEntry(context, key).catch(ignoreRejection));
+  if (keys.length <= MAX_SINGLE_READS) return getEach(keys);
   const entries: Entry[] = [];
-  for (const [index, result] of results.entries()) {
-    if (result.status === 'rejected' && !hasCode(result.reason, 'LIMIT_REACHED')) throw result.reason;
-    const entry = result.status === 'fulfilled' ? result.value : await read(keys[index] ?? '');
-    if (entry.value !== null) entries.push(entry);
+  for (let start = 0; start < keys.length; start += LIMITS.operations) {
+    const names = keys.slice(start, start + LIMITS.operations);
+    const then = names.map(key => ({ op: 'get', key }) as const);
+    const reply = await context.request('txn', { then }).catch(ignoreRejection);
+    const found = reply && names.map((key, index) => ({ ...(reply.results[index] as unknown as Entry), key }));
+    entries.push(...(found?.filter(({ value }) => value !== null) ?? (await getEach(names))));
   }
   return entries;
+}
+
+async function getEntry(context: ClientContext, key: string): Promise<Entry> {
+  return { ...(await context.request('get', { key })), key };
 }

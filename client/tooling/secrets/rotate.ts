@@ -1,11 +1,12 @@
 import { encryptedParts, recipientsOf } from '../../../config/document/encrypted.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
-import { plan, type Version } from '../../../config/engine/plan.ts';
+import type { Version } from '../../../config/engine/plan.ts';
 import { mayHoldCiphertext } from '../../../config/engine/secrets.ts';
 import { excerpt } from '../../../src/wire/text.ts';
 import { encryptText } from '../../age/age.ts';
 import type { Identity } from '../../age/identity.ts';
 import { type ApplyOptions, checkFitsOneRevision, commit } from '../../config/commit.ts';
+import { review } from '../../config/review.ts';
 import { contextOfClient, type IdentityOption, identityFrom, targetOf } from '../../config/target.ts';
 import { ignoring, localError } from '../../errors.ts';
 import { resolveScopes } from '../../keys/key-selection.ts';
@@ -49,7 +50,7 @@ export async function planRotation(
     for (const part of parts)
       if ((await isRecipient?.(recipientsOf(policies, part.key))) === false) unreadable.add(part.key);
   }
-  const planned = plan({ base, entries, policies }, { kind: 'rotate', unreadable });
+  const planned = review({ base, entries, policies }, { kind: 'rotate', unreadable });
   const { writes, findings } = planned;
   checkFitsOneRevision(context, writes);
   return { count: writes.length, findings, apply: settings => commit(context, planned, settings) };

@@ -5,25 +5,19 @@
 
 import { isSensitive } from '../../../config/document/sensitive.ts';
 import { mayHoldToken } from '../../../config/document/token.ts';
-import type { Finding } from '../../../config/engine/findings.ts';
-import { plan } from '../../../config/engine/plan.ts';
 import {
-  forbiddenPartsOf,
   isLineWithNewline,
   leavesOf,
   looksSecret,
   mayHoldCiphertext,
 } from '../../../config/engine/secrets.ts';
 import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
-import type { FieldsOf } from '../../../src/wire/request-fields.ts';
 import { generateKeyPair } from '../../age/age.ts';
 import { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
-import { withForbiddenSecrets } from '../../config/layer-records.ts';
 import { contextOfClient, type IdentityOption, isStoredAlready } from '../../config/target.ts';
 import { EncryptedPrefixes } from '../../encryption/encrypted-prefixes.ts';
-import { distinctPolicies, PolicyLoader } from '../../encryption/policy-loader.ts';
-import { valueFieldsOf } from '../../encryption/value-fields.ts';
+import { PolicyLoader } from '../../encryption/policy-loader.ts';
 import { ignoring } from '../../errors.ts';
 import type { CallOptions } from '../../options.ts';
 import type { Entry } from '../../results.ts';
@@ -94,52 +88,7 @@ export async function withoutLineEndOfSecret(client: Client, key: string, value:
   return isSensitive(policies ?? [], key) ? value.replace(/\r?\n$/, '') : value;
 }
 
-/**
- * The findings about the values of a `set` or a `txn`, which may be refusals. So call this before the write. There are
- * none if the user may not read the policies.
- */
-export async function reviewRequest<Op extends 'set' | 'txn'>(
-  client: Client,
-  op: Op,
-  fields: FieldsOf<Op>,
-): Promise<Finding[]> {
-  const written = valueFieldsOf(op, fields).filter(({ isCondition }) => !isCondition);
-  const keys = written.map(({ key }) => key);
-  const own = await policiesAround(client, keys).catch(ignoring('DENIED'));
-  if (own === undefined) return [];
-  const layers = await withForbiddenSecrets(contextOfClient(client), own, keys);
-  const isForbidden = (key: string, value: string) => forbiddenPartsOf(layers, key, value).length > 0;
-  const suspects = written.filter(
-    ({ key, value }) =>
-      leavesOf(key, value, looksSecret).length > 0 ||
-      mayBeEncrypted(value) ||
-      isLineWithNewline(value) ||
-      isForbidden(key, value),
-  );
-  // A partial layer is compared with the prefixes that it may override.
-  const needsAll = suspects.length > 0 && own.some(({ partial }) => partial);
-  const policies = needsAll ? distinctPolicies([...(await policiesAround(client, [''])), ...layers]) : layers;
-  const findings: Finding[] = [];
-  for (const { key, value } of suspects) {
-    // A secret that the key has already is no finding. The write itself reports an invalid key.
-    const stored =
-      mayBeEncrypted(value) || isForbidden(key, value)
-        ? await client.get(key).catch(ignoring('DENIED', 'BAD_REQUEST'))
-        : undefined;
-    const entries = new Map(stored?.value ? [[key, { value: stored.value }]] : []);
-    const values = new Map([[key, { value }]]);
-    findings.push(
-      ...plan({ base: '', entries, policies }, { kind: 'set', values, isVerbatim: true }).findings,
-    );
-  }
-  return findings;
-}
-
-function mayBeEncrypted(value: string): boolean {
-  return mayHoldCiphertext(value) || mayHoldToken(value);
-}
-
-function policiesAround(
+export function policiesAround(
   client: Client,
   keys: readonly string[],
   options: CallOptions = {},

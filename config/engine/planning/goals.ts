@@ -5,7 +5,8 @@ import type { KeyRange } from '../../../src/wire/key-ranges.ts';
 import type { EncryptionPolicy } from '../../document/encrypted.ts';
 import type { PathPatterns } from '../../document/path-patterns.ts';
 import type { JsonParser } from '../../document/tree.ts';
-import type { HiddenKey, PlanFinding } from './warnings.ts';
+import type { Finding } from '../findings.ts';
+import type { HiddenKey } from './warnings.ts';
 
 export interface PlanPolicy extends EncryptionPolicy {
   readonly sensitive?: readonly string[] | undefined;
@@ -49,7 +50,7 @@ interface NewValues {
   readonly removes?: (key: string) => boolean;
   /** Whether a key must stay as it is, as one whose value is masked in a file. */
   readonly keeps?: (key: string) => boolean;
-  /** Whether the values are no whole document, but a single key or a batch of bulk data. Outlines are then not merged. */
+  /** Whether the values are no whole document, but a batch of bulk data. Outlines are then not merged. */
   readonly isVerbatim?: boolean;
 }
 
@@ -74,9 +75,11 @@ export interface EditGoal extends NewValues {
   readonly kind: 'edit';
 }
 
-/** Stores values that a user has given for their keys, one by one. */
-export interface SetGoal extends NewValues {
-  readonly kind: 'set';
+/** Stores values that a user has given for their keys: with `set` or `txn`, or in an editor or the console. */
+export interface KeysGoal extends Pick<NewValues, 'values' | 'removes'>, Pick<CopyGoal, 'namedRemovals'> {
+  readonly kind: 'set' | 'edit-key';
+  /** The keys whose types a schema decides. */
+  readonly typedBySchema?: ReadonlySet<string>;
 }
 
 /** Stores a file that holds its secrets as ciphertext, so whatever happens to them is intended. */
@@ -118,8 +121,8 @@ export interface RotateGoal {
   readonly unreadable: ReadonlySet<string>;
 }
 
-export type ValuesGoal = ImportGoal | EditGoal | SetGoal | ApplyGoal | CopyGoal;
-export type Goal = ValuesGoal | MoveGoal | RotateGoal;
+export type ValuesGoal = ImportGoal | EditGoal | ApplyGoal | CopyGoal;
+export type Goal = ValuesGoal | KeysGoal | MoveGoal | RotateGoal;
 
 /** Sets a key, or removes it if there is no `after`. A secret in `after` may be plain: the client encrypts every write. */
 export interface Write {
@@ -143,7 +146,7 @@ export interface Plan extends Draft {
 export interface Draft {
   /** Outlines come first, so that each batch of a large change is validated with them. Removals come last. */
   readonly writes: readonly Write[];
-  readonly findings: readonly PlanFinding[];
+  readonly findings: readonly Finding[];
   /** The keys that readers will not see. The findings name only the first few. */
   readonly hidden?: readonly HiddenKey[];
   /** The keys of the goal that already have their values, by key. */
@@ -156,7 +159,7 @@ export interface Draft {
   readonly leased?: readonly string[];
 }
 
-/** A planned change, as the rules about secrets see it. Its keys are spelled as in the policies. */
+/** A planned change, as the rules see it. Its keys are spelled as in the policies. */
 export interface Change {
   readonly goal: Goal;
   readonly policies: readonly PlanPolicy[];

@@ -70,7 +70,7 @@ function compare(target: Target, goal: ValuesGoal, keptSecrets = new Set<string>
 
 /** An editor does not show the keys that a value of an exact document hides. They stay as long as that value does. */
 function keepHiddenKeys({ base, entries }: Target, goal: ValuesGoal): ValuesGoal {
-  if (goal.kind !== 'edit' || goal.isVerbatim) return goal;
+  if (goal.kind !== 'edit') return goal;
   const shown = [...unleasedTextsOf(entries)].flatMap(([key, value]) =>
     key.startsWith(base) ? { key, value } : [],
   );

@@ -1,7 +1,7 @@
 /* What `plan` can find. */
 
 import { excerpt } from '../../../src/wire/text.ts';
-import { type Describers, listKeys } from '../findings/phrases.ts';
+import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 import { SECRET_DESCRIBERS, type SecretFinding } from '../secrets/warnings.ts';
 
 /** A key that readers do not see after a change. */
@@ -22,6 +22,15 @@ type Facts =
   | { readonly code: 'pin-missing' }
   /** `keys` become numbers that JSON spells differently, such as an unquoted `+4930123`. */
   | { readonly code: 'respelled-number' }
+  // single-keys.ts explains these codes.
+  | { readonly code: 'retyped'; readonly was: keyof typeof TYPE_ADVICE }
+  | { readonly code: 'hides-section' }
+  | { readonly code: 'below-value'; readonly hiddenBy: string }
+  | { readonly code: 'new-spelling'; readonly original: string }
+  // pattern-rules.ts explains these codes. The `keys` of the last are patterns.
+  | { readonly code: 'pattern-misses'; readonly pattern: string }
+  | { readonly code: 'pin-lost' }
+  | { readonly code: 'pattern-unmatched' }
   // canary-differences.ts explains these codes.
   | { readonly code: 'lower-layers-uncovered' }
   | { readonly code: 'stale-properties' }
@@ -30,6 +39,11 @@ type Facts =
 export type PlanFinding = (Facts & { readonly keys: readonly string[] }) | SecretFinding;
 
 const MAX_HIDING_KEYS = 5;
+const TYPE_ADVICE = {
+  boolean: 'a boolean, and this value would make it a text; write true or false',
+  number: 'a number, and this value would make it a text; write a number such as 30',
+  array: 'a list, and this value would make it a text; write JSON such as ["a","b"]',
+};
 
 /** One finding for each of the first keys that hide others. */
 export function findingsOfHidden(hidden: readonly HiddenKey[]): PlanFinding[] {
@@ -58,6 +72,18 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
     `the target lacks ${listKeys(keys)}, which its policy pins; give it a value of its own with raftline set`,
   'respelled-number': ({ keys }) =>
     `the unquoted number in ${listKeys(keys)} keeps its spelling in env and get, but not in JSON or properties, where +49 becomes 49 and 0x1F becomes 31; quote the value to keep its text, or write a plain decimal number`,
+  retyped: ({ keys, was }) => `${listKeys(keys)} is ${TYPE_ADVICE[was]}`,
+  'hides-section': ({ keys }) =>
+    `${listKeys(keys)} is a section, whose members this value would hide; set one of them, or replace the section with raftline edit PREFIX --format yaml`,
+  'below-value': ({ keys, hiddenBy }) =>
+    `${listKeys(keys)} would be hidden by the value of ${quoteKey(hiddenBy)}; change that value with raftline edit, or remove it first`,
+  'new-spelling': ({ keys, original }) =>
+    `${listKeys(keys)} would be a second spelling of ${quoteKey(original)}; set that key instead`,
+  'pattern-misses': ({ keys, pattern }) =>
+    `the pattern ${quoteKey(pattern)} misses ${listKeys(keys)} only by case or by a dot; spell the pattern like the key`,
+  'pin-lost': ({ keys }) =>
+    `the new list replaces the old one, and would no longer pin ${listKeys(keys)}; repeat the patterns that stay`,
+  'pattern-unmatched': ({ keys }) => `no stored key matches ${listKeys(keys)} yet`,
   'lower-layers-uncovered': ({ keys }) =>
     `an object replaces the value of ${listKeys(keys)}, so the members that a lower layer has there will appear, although a canary did not see them; if there is such a layer, remove the unwanted members from it, or override them in the target`,
   'stale-properties': ({ keys }) =>

@@ -1,14 +1,8 @@
 /* A precaution against an edit that stores a decrypted secret as plain text. It finds only literal copies. */
-import { encryptedParts, type ValuePart } from '../../document/encrypted.ts';
+import type { ValuePart } from '../../document/encrypted.ts';
 import type { Change, Version } from '../planning/goals.ts';
-import {
-  hasEncryptedPart,
-  isBlankText,
-  isContainer,
-  type Leaf,
-  looksSecret,
-  markedLeavesOf,
-} from '../secrets.ts';
+import { isBlankText, type Leaf, looksSecret, markedLeavesOf } from '../secrets.ts';
+import { LIKE_JSON, placeOf } from './replacements.ts';
 import type { SecretFinding } from './warnings.ts';
 
 /** A shorter secret may be part of another value by chance. */
@@ -21,9 +15,6 @@ const WORD = /^[a-z]+$/;
 const ADDRESS = /^(?:\d{1,5}|[a-z\d-]+(?:\.[a-z\d-]+)+(?::\d{1,5})?)$/;
 const ADDRESS_NAME = /(?:host|hostname|port|address|addr|server|endpoint)$/i;
 const URL_PASSWORD = /:\/\/[^\s/:@]*:([^\s/]+)@/;
-const LIKE_JSON = /^\s*[[{]|"\s*:/;
-/** A member whose value a template fills in, such as `"password": "${PASSWORD}"`. */
-const PLACEHOLDER_MEMBER = /"[^"]*"\s*:\s*("?)(?:\$\{\w+\}|\{\{[\w\s.]+\}\})\1(?=\s*[,}])/g;
 
 /**
  * The text of a decrypted secret appears in a plain value. If the secret has also left its place for no other encrypted
@@ -31,8 +22,8 @@ const PLACEHOLDER_MEMBER = /"[^"]*"\s*:\s*("?)(?:\$\{\w+\}|\{\{[\w\s.]+\}\})\1(?
  * a warning.
  */
 export function* exposedSecrets(change: Change): Iterable<SecretFinding> {
-  const secretsByText = change.goal.kind === 'edit' ? decryptedSecretsOf(change) : undefined;
-  if (!secretsByText?.size) return;
+  const secretsByText = decryptedSecretsOf(change);
+  if (secretsByText.size === 0) return;
   const { before, after, added, removed } = diffMembers(change);
   const movedTexts = new Set(added.filter(isEncryptedText).map(({ text }) => text));
   const oldItems = new Set([...before.values()].filter(isPlain).map(itemIdOf));
@@ -105,9 +96,8 @@ function reveals(text: string, secret: string): boolean {
   return hasAsValue(text, secret) || (secret.length >= MIN_SEARCHED_CHARS && text.includes(secret));
 }
 
-/** Stays the same if a leaf only moves within a list, as when an item before it is removed. */
-function itemIdOf({ key, text }: ValuePart): string {
-  return `${key.replace(/\/\d+(?=\/|$)/g, '/0')}\0${text}`;
+function itemIdOf(leaf: ValuePart): string {
+  return `${placeOf(leaf)}\0${leaf.text}`;
 }
 
 /** A renamed secret is the whole text of a new member. A credential also counts in an existing member, or in a URL. */
@@ -122,25 +112,4 @@ function mayBeChance(secret: ValuePart, copy: string, memberExisted: boolean): b
 /** Whether a text is the secret, or has it in quotes, as invalid JSON does. */
 function hasAsValue(text: string, secret: string): boolean {
   return text === secret || (text.includes('"') && text.includes(JSON.stringify(secret)));
-}
-
-/** Patterns find no members in invalid JSON, so a stray comma would leave all of them plain, even one with a new text. */
-export function* secretsInInvalidJson({ goal, policies, writes }: Change): Iterable<SecretFinding> {
-  if (goal.kind !== 'edit') return;
-  for (const { key, before, after } of writes) {
-    const text = after?.value ?? '';
-    if (before?.plain === undefined || !isDecrypted(before)) continue;
-    const isInvalidJson = LIKE_JSON.test(text) && !isContainer(text);
-    if (!isInvalidJson || hasEncryptedPart(policies, key, text)) continue;
-    // An INI file or a template starts like JSON too, and may replace the value if it sets none of its secrets.
-    const secrets = encryptedParts(policies, key, before.plain);
-    const rest = text.replace(PLACEHOLDER_MEMBER, '');
-    if (secrets.some(secret => rest.includes(memberNameOf(secret.key.slice(key.length)))))
-      yield { code: 'secret-in-invalid-json', keys: [key] };
-  }
-}
-
-/** The last name of a path that is not the index of a list item. Empty if there is none. */
-function memberNameOf(path: string): string {
-  return path.split('/').findLast(name => !/^\d+$/.test(name)) ?? '';
 }

@@ -1,4 +1,4 @@
-/* In an import, a blank, null or missing value leaves a stored secret alone. */
+/* In an import, a blank, null or missing value, or a reference such as `${PASSWORD}`, leaves a stored secret alone. */
 
 import type { ValuePart } from '../../document/encrypted.ts';
 import { isJsonObject } from '../../document/json-members.ts';
@@ -10,7 +10,15 @@ import { trimName } from '../../document/shape.ts';
 import { type ConfigMap, type ConfigNode, Literal, unlessTooComplex } from '../../document/tree.ts';
 import type { ImportGoal, Target } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
-import { filledKeysOf, isBlankText, isContainer, isSecret, leavesOf, secretsOf } from '../secrets.ts';
+import {
+  filledKeysOf,
+  isBlankText,
+  isContainer,
+  isSecret,
+  isStandIn,
+  leavesOf,
+  secretsOf,
+} from '../secrets.ts';
 import {
   contentOf,
   type ListItem,
@@ -32,6 +40,8 @@ export class SecretKeeper {
   readonly #newKeys = new Map<string, string | undefined>();
   /** Those members whose position in the list the file fills. */
   readonly #overwritten = new Set<string>();
+  /** The members of the lists in which the file has a new item without a secret. */
+  readonly #besideNewItem = new Set<string>();
   #nulls: ReadonlySet<string> | undefined;
 
   constructor(target: Target, goal: ImportGoal) {
@@ -53,20 +63,22 @@ export class SecretKeeper {
       const key = this.#newKeys.has(oldKey) ? this.#newKeys.get(oldKey) : oldKey;
       if (key !== oldKey && this.#overwritten.has(oldKey)) shifted.add(oldKey);
       if (key === undefined) {
-        if (shifted.has(oldKey) || goal.removes?.(oldKey)) this.#report('secret-unmatched', secrets);
+        if (shifted.has(oldKey) || goal.removes?.(oldKey))
+          this.#drop(secrets, this.#besideNewItem.has(oldKey));
         continue;
       }
       const wanted = goal.values.get(key)?.value ?? '';
+      const isReference = this.#isReferenceTo(stored, wanted);
       if (isContainer(stored) && isContainer(wanted)) {
         const value = unlessTooComplex(() => this.#restoreJson(oldKey, stored, wanted));
         values.set(key, { value: value ?? wanted });
         if (value !== undefined && value !== wanted) this.findings.push({ code: 'secret-kept', keys: [key] });
-      } else if (leavesOf(key, wanted).some(({ text }) => !isBlankText(text))) {
+      } else if (!isReference && leavesOf(key, wanted).some(({ text }) => !isBlankText(text))) {
         if (isJsonObject(stored)) this.#refuseValueOver(key, secrets);
       } else if (key !== oldKey) {
         values.set(key, { ...origin, key: oldKey, value: stored });
         shifted.add(key);
-      } else if (!secrets.every(secret => isFilled(secret.key))) {
+      } else if (isReference || !secrets.every(secret => isFilled(secret.key))) {
         const isEmpty = secrets.every(({ text }) => isBlankText(text));
         // An empty secret may be removed, but need not be encrypted again.
         if (isEmpty && !goal.values.has(key)) continue;
@@ -79,6 +91,12 @@ export class SecretKeeper {
     }
     const keeps = (key: string) => !shifted.has(key) && (this.kept.has(key) || goal.keeps?.(key) === true);
     return { ...goal, values, keeps, removes: key => shifted.has(key) || goal.removes?.(key) === true };
+  }
+
+  /** This cannot be refused, since ciphertext may hold that very reference from the last import. */
+  #isReferenceTo(stored: ConfigNode, wanted: ConfigNode | undefined): boolean {
+    if (this.#goal.isExport || typeof wanted !== 'string') return false;
+    return isStandIn(wanted) && !isBlankText(wanted) && !(typeof stored === 'string' && isStandIn(stored));
   }
 
   /** Whether the file would empty or remove a key if that were no secret. A masked value asks for nothing. */
@@ -152,14 +170,17 @@ export class SecretKeeper {
       // file does not touch its key.
       return !hasShifted || secrets.every(stays);
     };
+    let hasNewItem = false;
     for (const [index, item] of wanted.entries()) {
       const [match, old] = [stored[matches[index] ?? -1], byPosition.get(item.key)];
       if (match !== undefined) yield [match, item];
       else if (old !== undefined && !matched.has(old) && mayStay(old)) {
         this.#report('secret-misplaced', old.leaves);
         yield [old, item];
-      }
+      } else hasNewItem ||= this.#lacksSecret(item);
     }
+    for (const { leaves } of hasNewItem ? stored : [])
+      for (const { key } of leaves) this.#besideNewItem.add(key);
   }
 
   /** Returns `wanted` itself if it lacks no secret, and `stored` if nothing else differs. */
@@ -173,8 +194,9 @@ export class SecretKeeper {
 
   /** `wanted` is undefined for a missing member, and so is the result if that has no secret. */
   #restore(key: string, stored: ConfigNode, wanted: ConfigNode | undefined): ConfigNode | undefined {
+    const isBlank = isBlankNode(wanted) || this.#isReferenceTo(stored, wanted);
     if (stored instanceof Map) {
-      if (!(wanted instanceof Map) && !isBlankNode(wanted)) {
+      if (!(wanted instanceof Map) && !isBlank) {
         this.#refuseValueOver(key, leavesOf(key, jsonTextOf(stored, key)));
         return wanted;
       }
@@ -190,20 +212,18 @@ export class SecretKeeper {
       const hasSecret = stored.some(
         (item, index) => this.#restore(`${key}/${index}`, item, undefined) !== undefined,
       );
-      return hasSecret && isBlankNode(wanted) ? stored : wanted;
+      return hasSecret && isBlank ? stored : wanted;
     }
-    return isBlankNode(wanted) && isSecret(this.#target.policies, { key, text: textOf(stored) })
-      ? stored
-      : wanted;
+    return isBlank && isSecret(this.#target.policies, { key, text: textOf(stored) }) ? stored : wanted;
   }
 
   #restoreItems(key: string, stored: readonly ConfigNode[], wanted: readonly ConfigNode[]): ConfigNode[] {
-    const oldItems = itemsOf(key, stored);
-    const matches = matchItems(this.#target.policies, oldItems, itemsOf(key, wanted));
+    const [oldItems, items] = [itemsOf(key, stored), itemsOf(key, wanted)];
+    const matches = matchItems(this.#target.policies, oldItems, items);
     const matched = new Set(matches);
-    this.#report(
-      'secret-unmatched',
+    this.#drop(
       oldItems.flatMap(({ leaves }, index) => (matched.has(index) ? [] : leaves)),
+      items.some((item, index) => matches[index] === undefined && this.#lacksSecret(item)),
     );
     return wanted.map((item, index) => {
       const old = stored[matches[index] ?? -1];
@@ -211,7 +231,21 @@ export class SecretKeeper {
     });
   }
 
-  #report(code: 'secret-unmatched' | 'secret-misplaced', leaves: readonly ValuePart[]): void {
+  /** Beside a new item without a secret, the stored item was probably edited, and not removed. */
+  #drop(leaves: readonly ValuePart[], hasNewItem: boolean): void {
+    this.#report('secret-unmatched', leaves);
+    const marked = leaves.filter(({ key }) => hasNewItem && isSensitive(this.#target.policies, key));
+    this.#report('secret-orphaned', marked);
+  }
+
+  #lacksSecret({ leaves }: ListItem): boolean {
+    return this.#secretKeysAmong(leaves.filter(({ text }) => !isStandIn(text))).length === 0;
+  }
+
+  #report(
+    code: 'secret-unmatched' | 'secret-orphaned' | 'secret-misplaced',
+    leaves: readonly ValuePart[],
+  ): void {
     this.findings.push({ code, keys: this.#secretKeysAmong(leaves) });
   }
 

@@ -16,10 +16,43 @@ export interface ListItem {
 }
 
 /**
- * For each wanted item, the index of its stored item, if it has one. A match must be one to one: first on all members
- * but the secrets, and then on a label. That is the `name`, or else the first string, or else the position.
+ * For each wanted item, the index of its stored item, if it has one. A stored item without a name is also matched by one
+ * that has only now been given a name.
  */
 export function matchItems(
+  policies: readonly PlanPolicy[],
+  stored: readonly ListItem[],
+  wanted: readonly ListItem[],
+): (number | undefined)[] {
+  const matches = matchAsWritten(policies, stored, wanted);
+  const taken = new Set(matches);
+  const unnamed = [...stored.entries()].filter(([index, item]) => !taken.has(index) && !hasName(item));
+  const named = [...wanted.entries()].filter(
+    ([index, item]) => matches[index] === undefined && hasName(item),
+  );
+  const late = matchAsWritten(
+    policies,
+    unnamed.map(([, item]) => item),
+    named.map(([, item]) => withoutName(item)),
+  );
+  for (const [at, [index]] of named.entries()) matches[index] = unnamed[late[at] ?? -1]?.[0];
+  return matches;
+}
+
+function hasName(item: ListItem): boolean {
+  return withoutName(item).leaves.length < item.leaves.length;
+}
+
+function withoutName(item: ListItem): ListItem {
+  const isOther = ({ key }: ValuePart) => key.slice(item.key.length + 1) !== 'name';
+  return { ...item, leaves: item.leaves.filter(isOther), strings: item.strings.filter(isOther) };
+}
+
+/**
+ * A match must be one to one: first on all members but the secrets, and then on a label. That is the `name`, or else the
+ * first string, or else the position.
+ */
+function matchAsWritten(
   policies: readonly PlanPolicy[],
   stored: readonly ListItem[],
   wanted: readonly ListItem[],

@@ -1,6 +1,6 @@
 /*
- * The rules about secrets. They review the writes of every plan, whichever command it comes from. To add a rule, write
- * a function, list it in `RULES`, and give its finding a text in warnings.ts. A finding without keys is dropped.
+ * The rules about secrets and patterns. They see the writes of every plan, whichever command it comes from. To add a rule,
+ * list its function in `RULES`, and give its finding a text and a verdict. A finding without keys is dropped.
  */
 
 import { isPlaceholder } from '../../document/document.ts';
@@ -11,8 +11,11 @@ import { parentsOf } from '../../document/paths.ts';
 import { policiesNear } from '../../document/policy-index.ts';
 import { isSensitive, sensitivePoliciesOf } from '../../document/sensitive.ts';
 import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/token.ts';
+import { kindOfChange, verdictOf } from '../findings/verdicts.ts';
 import type { Change, Draft, Goal, PlanPolicy, SkipReason, Target, Version } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
+import { missedKeys } from '../planning/pattern-rules.ts';
+import type { PlanFinding } from '../planning/warnings.ts';
 import {
   areSameRecipients,
   ciphertextsOf,
@@ -27,50 +30,58 @@ import {
   leavesOf,
   looksSecret,
   markedLeavesOf,
-  nearMissOf,
+  nearMissesOf,
   secretsOf,
   sensitiveLeavesOf,
   unprotectedSecrets,
 } from '../secrets.ts';
-import { exposedSecrets, secretsInInvalidJson } from './exposure.ts';
+import { exposedSecrets } from './exposure.ts';
 import { matchItems, type Properties, propertiesOf, propertyListsOf } from './list-items.ts';
+import { blankedSecrets, garbledSecrets, secretsInInvalidJson, unwrappedSecrets } from './replacements.ts';
 import type { SecretFinding } from './warnings.ts';
 
-type Rule = (change: Change) => Iterable<SecretFinding>;
+type Rule = (change: Change) => Iterable<PlanFinding>;
 
-const RULES: readonly Rule[] = [
-  lostSecrets,
-  replacedSecrets,
-  emptySecrets,
-  missingSecrets,
-  misplacedSecrets,
-  // Only the first refusal is reported, and invalid JSON is the cause of the secrets that it exposes.
-  secretsInInvalidJson,
-  exposedSecrets,
-  hiddenSecrets,
-  unprotectedMoves,
-  forbiddenSecrets,
-  nearMisses,
-  plainSecrets,
-  plainSources,
-  foreignCiphertext,
-  unusableTokens,
-  finalNewlines,
-  incompleteRotation,
+/** A rule runs unless the verdict of its code is `off`. Only the first refusal is reported, so causes come first. */
+const RULES: readonly (readonly [PlanFinding['code'], Rule])[] = [
+  ['secret-lost', lostSecrets],
+  ['secret-replaced', replacedSecrets],
+  ['secret-empty', emptySecrets],
+  ['secret-missing', missingSecrets],
+  ['secret-misplaced', misplacedSecrets],
+  ['secret-garbled', garbledSecrets],
+  ['secret-blanked', blankedSecrets],
+  ['secret-in-invalid-json', secretsInInvalidJson],
+  ['secret-exposed', exposedSecrets],
+  ['secret-hidden', hiddenSecrets],
+  ['secret-unprotected', unprotectedMoves],
+  ['no-recipients', forbiddenSecrets],
+  ['near-miss', nearMisses],
+  ['secret-unwrapped', unwrappedSecrets],
+  ['pattern-misses', missedKeys],
+  ['plain-secret', plainSecrets],
+  ['plain-source', plainSources],
+  ['foreign-ciphertext', foreignCiphertext],
+  ['unusable-token', change => strayTokens(change, 'unusable-token')],
+  ['copied-token', change => strayTokens(change, 'copied-token')],
+  ['secret-newline', finalNewlines],
+  ['unrotated-ciphertext', incompleteRotation],
 ];
 
-export function reviewSecrets(target: Target, goal: Goal, draft: Draft): SecretFinding[] {
+export function applyRules(target: Target, goal: Goal, draft: Draft): PlanFinding[] {
   const { policies, entries: stored, base, canonicalKey } = target;
   const keyOf = canonicalKey ?? ((key: string) => key);
   const writes = canonicalKey
     ? draft.writes.map(write => ({ ...write, key: keyOf(write.key) }))
     : draft.writes;
-  return RULES.flatMap(rule => [...rule({ goal, policies, stored, writes, draft, keyOf, base })]);
+  const change = { goal, policies, stored, writes, draft, keyOf, base };
+  return RULES.flatMap(([code, rule]) =>
+    verdictOf(code, kindOfChange(goal)) === 'off' ? [] : [...rule(change)],
+  );
 }
 
 /** A secret is emptied or removed, other than by moving it, or by a caller that names its key for removal. */
 function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<SecretFinding> {
-  if (goal.kind === 'rotate' || goal.kind === 'apply' || goal.kind === 'import') return;
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
   const emptied = writes.flatMap(({ key, before, after }) => {
     if (named.has(key) || (goal.kind === 'move' && after === undefined)) return [];
@@ -94,11 +105,6 @@ function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<Secre
   yield { code: 'secret-lost', keys: [...lost.keys()], by: 'exclusion' in goal ? 'copy' : 'edit' };
 }
 
-/** Whether the values come from a file that a person or another program has written. */
-function isForeignFile(goal: Goal): boolean {
-  return goal.kind === 'import' && !goal.isExport;
-}
-
 function filledSecretsOf(policies: readonly PlanPolicy[], key: string, version?: Version): ValuePart[] {
   return [...secretsOf(policies, key, version?.plain ?? version?.value)].filter(
     ({ text }) => !isBlankText(text),
@@ -106,8 +112,7 @@ function filledSecretsOf(policies: readonly PlanPolicy[], key: string, version?:
 }
 
 /** An imported file has a text for a stored secret, such as `changeme`. New ciphertext is no placeholder. */
-function* replacedSecrets({ goal, policies, writes, draft }: Change): Iterable<SecretFinding> {
-  if (!isForeignFile(goal)) return;
+function* replacedSecrets({ policies, writes, draft }: Change): Iterable<SecretFinding> {
   const old = writes.flatMap(({ key, before }) => filledSecretsOf(policies, key, before));
   const next = writes.flatMap(({ key, after }) => filledSecretsOf(policies, key, after));
   const [oldTexts, texts] = [new Set(old.map(({ text }) => text)), new Set(next.map(({ text }) => text))];
@@ -129,8 +134,7 @@ function jsonKeyOf(key: string, version: Version | undefined): string | undefine
 }
 
 /** Such a file has a blank or a null where there is no secret to keep. */
-function* emptySecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
-  if (!isForeignFile(goal)) return;
+function* emptySecrets({ policies, writes }: Change): Iterable<SecretFinding> {
   const blanksOf = (key: string, version: Version | undefined) => [
     ...leavesOf(key, version?.value, ({ text }) => ['', 'null'].includes(text.trim())).map(leaf => leaf.key),
     ...nullsOf(new OutlineIndex([[key, version?.value ?? '']])),
@@ -189,14 +193,13 @@ function* misplacedSecrets({ policies, stored, draft, base }: Change): Iterable<
 
 /** A new value takes the place of a section whose secret stays, so readers would lose that secret. */
 function* hiddenSecrets({ goal, policies, stored, draft, keyOf }: Change): Iterable<SecretFinding> {
-  if (goal.kind !== 'import' && goal.kind !== 'promote' && goal.kind !== 'rollback') return;
   const isValue = (version?: Version) => version !== undefined && !isPlaceholder(version.value ?? '');
   const newValues = new Set(
     draft.writes.flatMap(({ key, before, after }) => (isValue(after) && !isValue(before) ? key : [])),
   );
   for (const { key, hiddenBy } of draft.hidden ?? []) {
     // A source may have both keys, as loggers do.
-    if (!newValues.has(hiddenBy) || goal.values.has(key)) continue;
+    if (!newValues.has(hiddenBy) || ('values' in goal && goal.values.has(key))) continue;
     if (filledSecretsOf(policies, keyOf(key), stored.get(key)).length > 0)
       yield { code: 'secret-hidden', keys: [key], hiddenBy };
   }
@@ -213,7 +216,7 @@ function* unprotectedMoves({ goal, policies, base }: Change): Iterable<SecretFin
 
 /** A layer without recipients gets a new secret. */
 function* forbiddenSecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
-  if (goal.kind === 'rotate' || !policies.some(({ forbidden }) => forbidden !== undefined)) return;
+  if (!policies.some(({ forbidden }) => forbidden !== undefined)) return;
   const isCopy = goal.kind === 'promote' || goal.kind === 'rollback';
   for (const { key, before, after } of writes) {
     const known = new Set(forbiddenPartsOf(policies, key, before?.value).map(({ text }) => text));
@@ -223,14 +226,14 @@ function* forbiddenSecrets({ goal, policies, writes }: Change): Iterable<SecretF
   }
 }
 
-/** A new key looks like a secret, and a pattern of `encrypt` misses it only by case or by a dot. */
-function* nearMisses({ goal, policies, stored, writes, keyOf }: Change): Iterable<SecretFinding> {
-  if (!isForeignFile(goal) && goal.kind !== 'edit') return;
-  if (!policies.some(({ encrypt }) => encrypt !== undefined)) return;
+/** A new key looks like a secret, and a pattern misses it only by case or by a dot. */
+function* nearMisses({ policies, stored, writes, keyOf }: Change): Iterable<SecretFinding> {
+  const covered = writes.filter(({ key }) => sensitivePoliciesOf(policies, key).length > 0);
+  if (covered.length === 0) return;
   const hasValue = filledKeysOf(new Map([...stored].map(([key, version]) => [keyOf(key), version])));
-  for (const { key, after } of writes)
+  for (const { key, after } of covered)
     for (const leaf of markedLeavesOf(policies, key, after?.value)) {
-      const pattern = !leaf.isEncrypted && looksSecret(leaf) ? nearMissOf(policies, leaf.key) : undefined;
+      const [pattern] = !leaf.isEncrypted && looksSecret(leaf) ? nearMissesOf(policies, leaf.key) : [];
       if (pattern !== undefined && !hasValue(leaf.key))
         yield { code: 'near-miss', keys: [leaf.key], pattern };
     }
@@ -299,7 +302,6 @@ function* plainSources({ goal, policies, keyOf, base }: Change): Iterable<Secret
 
 /** Ciphertext is stored as it is. An age file does not name its recipients, so only its old key can tell what they are. */
 function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable<SecretFinding> {
-  if (goal.kind === 'rotate' || goal.kind === 'apply') return;
   for (const { key, before, after } of writes) {
     const parts = ciphertextsOf(key, after?.value);
     if (parts.length === 0 || isEncryptedAgain(policies, goal, key, after)) continue;
@@ -316,9 +318,10 @@ function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable
 }
 
 /** A new token does not fit the place that it is written to, so it would be stored like any other text. */
-function* unusableTokens({ goal, policies, writes }: Change): Iterable<SecretFinding> {
-  if (goal.kind !== 'import' && goal.kind !== 'edit' && goal.kind !== 'set') return;
-  const code = goal.kind === 'import' && goal.isExport ? 'copied-token' : 'unusable-token';
+function* strayTokens(
+  { policies, writes }: Change,
+  code: 'unusable-token' | 'copied-token',
+): Iterable<SecretFinding> {
   const isToken = ({ text }: ValuePart) => startsWithToken(text);
   for (const { key, before, after } of writes) {
     const value = unwrapTokens(policies, key, after?.value ?? '');
@@ -330,8 +333,7 @@ function* unusableTokens({ goal, policies, writes }: Change): Iterable<SecretFin
 }
 
 /** A secret of one line ends in a newline. After JSON or a token, that does no harm. */
-function* finalNewlines({ goal, policies, writes }: Change): Iterable<SecretFinding> {
-  if (goal.kind !== 'edit' && goal.kind !== 'set') return;
+function* finalNewlines({ policies, writes }: Change): Iterable<SecretFinding> {
   for (const { key, after } of writes) {
     const text = after?.value ?? '';
     if (!isLineWithNewline(text) || isContainer(text) || startsWithToken(text)) continue;

@@ -7,6 +7,10 @@ type Facts =
   | { readonly code: 'secret-kept' }
   | { readonly code: 'secret-hidden'; readonly hiddenBy: string }
   | { readonly code: 'secret-unmatched' }
+  | { readonly code: 'secret-orphaned' }
+  | { readonly code: 'secret-blanked' }
+  | { readonly code: 'secret-garbled' }
+  | { readonly code: 'secret-unwrapped' }
   | { readonly code: 'secret-misplaced' }
   // If the secrets are members of a JSON value, a command must name the key of that value.
   | { readonly code: 'secret-replaced'; readonly jsonKey: string | undefined }
@@ -53,6 +57,14 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
     `the value of ${quoteKey(hiddenBy)} would take the place of the section that has the ${listSecrets(keys)}; if that is intended, first delete the stored section with raftline remove`,
   'secret-unmatched': ({ keys }) =>
     `this drops the ${listSecrets(keys)}, because no list item in the file matches the item that was stored there one to one; unless you have removed that item, import its secret again, and give each item a unique "name"`,
+  'secret-orphaned': ({ keys }) =>
+    `this would drop the ${listSecrets(keys)}, whose list item matches none in the file, while a new item has no secret; to change an item, first import a unique "name" for each one, or put its secret in the file; to replace an item, remove it and add the new one in two imports`,
+  'secret-blanked': ({ keys }) =>
+    `a blank or a reference would replace the ${listSecrets(keys)}; write the secret itself, or remove its key or member`,
+  'secret-garbled': ({ keys }) =>
+    `the value of ${listKeys(keys)} contains a mask, a part of one, or damaged ciphertext; leave the old text as it was, or replace all of it by the secret`,
+  'secret-unwrapped': ({ keys }) =>
+    `the value of ${listKeys(keys)} would lose a secret and gain plain text, which may be that secret; write the whole JSON with the stored names, or remove the secret in a write of its own`,
   'secret-misplaced': ({ keys }) =>
     `this leaves the ${listSecrets(keys)} in place, but the list item there may not be the one that was stored; if the item needs another secret, store that with raftline set`,
   'secret-replaced': ({ keys, jsonKey }) =>
@@ -75,17 +87,17 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
   'secret-copied': ({ keys, into }) =>
     `the plain text of ${listKeys(into)} contains the secret of ${listKeys(keys)}; add it to the encrypted patterns of the policy, and change the secret`,
   'secret-in-invalid-json': ({ keys }) =>
-    `the value of ${listKeys(keys)} is no longer valid JSON, so its encrypted members would be stored as plain text; correct the JSON`,
+    `the value of ${listKeys(keys)} is no longer valid JSON, so its secret members would be stored as plain text; correct the JSON`,
   'secret-unprotected': ({ keys, by }) =>
     by === 'move'
       ? `at the new place, the ${listSecrets(keys)} would not be masked, not be encrypted, or have other recipients; first give that place the same policy with raftline policy set`
-      : `the new list replaces the old one, and would end the masking or the encryption of the ${listSecrets(keys)}; repeat the patterns that stay, or run raftline policy set with --yes`,
+      : `the new list replaces the old one, and would end the masking or the encryption of the ${listSecrets(keys)}; repeat the patterns that stay`,
   'secret-split': ({ keys, rev, restoredKey }) =>
     `revision ${rev} wrote the ${listSecrets(keys)}, which would stay, together with ${quoteKey(restoredKey)}, which would go back; run raftline rollback with --include-encrypted to restore both, with --exclude to keep one as it is, or with an --identity that shows the secret to be unchanged`,
   'no-recipients': ({ keys, prefix, isCopy }) =>
     `the manifest of ${quoteKey(prefix)} encrypts ${listKeys(keys)}, but that layer has no recipients, and would store plain text; ${isCopy ? 'leave such keys out with --exclude' : 'use a layer that has recipients'}, or give this layer recipients and run raftline apply`,
   'near-miss': ({ keys, pattern }) =>
-    `${listKeys(keys)} would be stored as plain text, since the pattern ${quoteKey(pattern)} misses ${keys.length === 1 ? 'it' : 'them'} only by case or by a dot; add a matching pattern with raftline policy set --encrypt, or store a value that is no secret with raftline set`,
+    `${listKeys(keys)} would be stored as plain text, since the pattern ${quoteKey(pattern)} misses ${keys.length === 1 ? 'it' : 'them'} only by case or by a dot; spell the key like the pattern, or add a matching pattern with raftline policy set`,
   'plain-secret': ({ keys, prefix }) =>
     `${listKeys(keys)} ${keys.length === 1 ? 'looks like a secret, but is' : 'look like secrets, but are'} stored as plain text; run raftline policy set ${quoteForShell(prefix)} --encrypt with the current patterns and a matching one, and then set a new value`,
   'plain-source': ({ keys, prefix }) =>

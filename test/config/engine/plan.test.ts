@@ -35,7 +35,7 @@ function planOf(stored: Texts, goal: Goal, policies: readonly PlanPolicy[] = [PO
 }
 
 const findPlainSecrets = (policies: readonly PlanPolicy[], key: string, value: string) =>
-  planOf({}, { kind: 'edit', values: new Map([[key, { value }]]), isVerbatim: true }, policies).findings;
+  planOf({}, { kind: 'edit-key', values: new Map([[key, { value }]]) }, policies).findings;
 const writesOf = ({ writes }: Plan) =>
   Object.fromEntries(writes.map(({ key, after }) => [key.slice('/p/'.length), after?.value ?? null]));
 const findingsOf = ({ findings }: Pick<Plan, 'findings'>) =>
@@ -377,18 +377,6 @@ describe('the plan of an edit', () => {
   it('finds a secret that moves into a plain URL', () => {
     const changes = { password: undefined, url: 'postgres://app:hunter2@db' };
     expect(findingsAfter(changes)).to.include('secret-exposed /p/password');
-  });
-
-  it('only warns if JSON with a secret is replaced by an INI file or a template without it', () => {
-    for (const db of ['[main]\nhost = db', '{{ .database }}'])
-      expect(findingsAfter({ db })).to.deep.equal(['secret-lost /p/db/password']);
-  });
-
-  it('only warns if a template has a placeholder for the secret member', () => {
-    const templateWith = (password: string) => ({ db: `{"password":"${password}", "pool": {{ pool }} }` });
-    for (const placeholder of [`$\{DB_password}`, '{{ .password }}'])
-      expect(findingsAfter(templateWith(placeholder))).to.deep.equal(['secret-lost /p/db/password']);
-    expect(findingsAfter(templateWith(`$\{A}new`))).to.include('secret-in-invalid-json /p/db');
   });
 
   it('only warns if a removed host or port appears in a plain value, but not a PIN', () => {

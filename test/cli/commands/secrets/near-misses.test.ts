@@ -57,8 +57,8 @@ describe(
       }
     });
 
-    slow.it('can be created by set, and then be imported', async () => {
-      expect(await cluster.run('set', '/p/DB_PASSWORD', 'demo')).to.include({ status: 0 });
+    slow.it('can be created by set --yes, and then be imported', async () => {
+      expect(await cluster.run('set', '/p/DB_PASSWORD', 'demo', '--yes')).to.include({ status: 0 });
       expect(await importText('app.env', 'DB_PASSWORD=example')).to.include({ status: 0 });
     });
 

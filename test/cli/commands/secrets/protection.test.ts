@@ -69,14 +69,14 @@ describe(
       await expectRefusal('/app/key', '--yes', 'policy', 'set', '/app/', '--sensitive', 'other');
     });
 
-    slow.it('the console rejects a list that misses a stored secret, but can clear the list', async () => {
+    slow.it('the console rejects a list that misses a stored secret, even an emptied one', async () => {
       const backend = createBackend(() => cluster.client());
       const [{ etag = '' } = {}] = (await backend.session({})).policies;
       const edit = { prefix: '/p/', etag, keepVersions: '', sensitive: '*_TOKEN', schema: '' };
       expect((await backend.reviewPolicy(edit)).rejections.join()).to.include('"/p/db/users/0/key"');
       expect(await backend.savePolicy(edit).catch(String)).to.include('"/p/db/users/0/key"');
-      await backend.savePolicy({ ...edit, sensitive: '' });
-      expect((await cluster.client().policies())[0]).not.to.have.property('sensitive');
+      expect(await backend.savePolicy({ ...edit, sensitive: '' }).catch(String)).to.include('--yes');
+      expect((await cluster.client().policies())[0]).to.deep.include({ sensitive: ['*key'] });
     });
   }),
 );
