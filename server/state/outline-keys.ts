@@ -26,6 +26,23 @@ export class OutlineKeys {
     else this.#tree.delete(key);
   }
 
+  /** A copy in O(1), on which `add` and `removeRange` can follow a write that the store has not applied. */
+  clone(): OutlineKeys {
+    return new OutlineKeys(this.#order, this);
+  }
+
+  add(key: string): void {
+    this.#order.registerKey(key);
+    this.update(key, true);
+  }
+
+  removeRange(range: KeyRange): void {
+    const last = this.#tree.maxKey();
+    if (last === undefined || this.count(range) === 0) return;
+    const end = range.to === undefined ? last : this.#order.toBound(range.to);
+    this.#tree.deleteRange(this.#order.toBound(range.from), end, range.to === undefined);
+  }
+
   count(range: KeyRange): number {
     return countKeys(this.#tree, this.#order, range);
   }

@@ -1,4 +1,3 @@
-import { hasOutlineName } from '../../../config/document/listing.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import type { KeyOp } from '../../../src/wire/key-ops.ts';
 import type { RequestOf } from '../../../src/wire/ops.ts';
@@ -86,14 +85,7 @@ export function rangeResponse(
   return reply.value === null ? { header } : { header, kvs: converter.convert([reply]), count: 1 };
 }
 
-/** A log entry reads outlines like any other key, so in a Txn that writes they count against the limit of a Range. */
-export function withoutOutlines(request: RangeRequest, reply: QueryReply): QueryReply {
-  if (!isRangeReply(reply) || !hidesOutlines(request)) return reply;
-  const entries = reply.entries.filter(({ key }) => !hasOutlineName(key));
-  return { ...reply, entries, count: reply.count - (reply.entries.length - entries.length) };
-}
-
-function isRangeReply(reply: QueryReply): reply is ReplyOf<'range'> {
+export function isRangeReply(reply: QueryReply): reply is ReplyOf<'range'> {
   return 'entries' in reply;
 }
 

@@ -30,7 +30,15 @@ import type {
   TxnResponse,
   WithHeader,
 } from './schema.ts';
-import { isReadOnly, isSerializable, type ResultOfRange, toTxnOp, txnResponse } from './transactions.ts';
+import {
+  type ConvertRange,
+  isReadOnly,
+  isSerializable,
+  type ResultOfRange,
+  toTxnOp,
+  txnResponse,
+} from './transactions.ts';
+import { WrittenOutlines } from './written-outlines.ts';
 
 const RANGE_TOO_LARGE_MESSAGE = 'the range exceeds the maximum response size: read it in pages, with a limit';
 
@@ -58,12 +66,13 @@ export function createKvService(node: EtcdNode) {
     request: TxnRequest,
     txn: RequestOf<'txn'>,
     call: Call,
+    convertRange: ConvertRange,
   ): Promise<readonly [ReplyOf<'txn'>, ResultOfRange?]> {
     if (isReadOnly(request)) {
       const reply = await readTxn(node, txn, call, isSerializable(request));
       return [reply, (range, result) => requireRevision(node, range, result)];
     }
-    if (pastRangesOf(request).length > 0) return writeWithPastRanges(node, request, call);
+    if (pastRangesOf(request).length > 0) return writeWithPastRanges(node, request, call, convertRange);
     return [await node.send(txn, call)];
   }
 
@@ -89,17 +98,31 @@ export function createKvService(node: EtcdNode) {
 
     async DeleteRange(request: DeleteRangeRequest, call: UnaryCall): Promise<DeleteRangeResponse> {
       const remove = toRemoveOp(request);
+      const outlines = WrittenOutlines.ofDeletion(node, request);
       const reply = await whenAdmitted(call, remove, () => node.send(remove, call));
-      return deleteResponse(node.header(reply.rev), reply, new EntryConverter());
+      const shown = outlines?.correctDeletion(request, reply) ?? reply;
+      return deleteResponse(node.header(reply.rev), shown, new EntryConverter());
     },
 
     async Txn(request: TxnRequest, call: UnaryCall): Promise<TxnResponse> {
-      const txn = toTxnOp(request, isReadOnly(request) ? toQuery : toRangeOp);
+      const writes = !isReadOnly(request);
+      const outlines = writes ? WrittenOutlines.ofTxn(node, request) : undefined;
+      const convertRange = writes ? (outlines?.toRangeOp ?? toRangeOp) : toQuery;
+      const txn = toTxnOp(request, convertRange);
       // The past ranges of a Txn that writes are read apart from it, but their results are in its reply.
-      const pastReads = isReadOnly(request) ? [] : pastRangesOf(request).map(toQuery);
+      const pastReads = writes ? pastRangesOf(request).map(toQuery) : [];
       const whole = pastReads.length === 0 ? txn : { ...txn, then: [...txn.then, ...pastReads] };
-      const [reply, resultOfRange] = await whenAdmitted(call, whole, () => executeTxn(request, txn, call));
-      return txnResponse(request, reply, node.header(reply.rev), new EntryConverter(), resultOfRange);
+      const [reply, resultOfRange] = await whenAdmitted(call, whole, () =>
+        executeTxn(request, txn, call, convertRange),
+      );
+      return txnResponse(
+        request,
+        reply,
+        node.header(reply.rev),
+        new EntryConverter(),
+        resultOfRange,
+        outlines,
+      );
     },
 
     /**

@@ -11,11 +11,11 @@ import type { ReplyOf } from '../../../src/wire/replies.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 import type { Call, EtcdNode } from './call.ts';
 import { EtcdError, errorFromFailure, etcdErrorOf, failureCodeOf } from './errors.ts';
-import { type QueryReply, toQuery, toRangeOp } from './key-ops.ts';
+import { type QueryReply, toQuery } from './key-ops.ts';
 import { clampToStoreRange } from './ranges.ts';
 import { readTxn } from './reads.ts';
 import type { RangeRequest, TxnRequest } from './schema.ts';
-import { type ResultOfRange, type TxnResult, toTxnOp } from './transactions.ts';
+import { type ConvertRange, type ResultOfRange, type TxnResult, toTxnOp } from './transactions.ts';
 
 /**
  * A rolled-back Txn is retried only if a concurrent write has changed its branch, or has created the future revision
@@ -70,6 +70,7 @@ export async function writeWithPastRanges(
   node: EtcdNode,
   request: TxnRequest,
   call: Call,
+  convertCurrentRange: ConvertRange,
 ): Promise<readonly [ReplyOf<'txn'>, ResultOfRange]> {
   const ranges = pastRangesOf(request);
   const template = toTxnOp(request);
@@ -84,7 +85,7 @@ export async function writeWithPastRanges(
     for (const range of takenRanges) requireRevision(node, range, outcomes.get(range) as Outcome);
     const txn = toTxnOp(request, range => {
       const outcome = outcomes.get(range);
-      if (outcome === undefined) return toRangeOp(range);
+      if (outcome === undefined) return convertCurrentRange(range);
       return revisionErrorOf(node, range, outcome) === undefined ? NO_OP : abortOp;
     });
     try {

@@ -6,6 +6,7 @@ import type { ReplyOf } from '../../../src/wire/replies.ts';
 import { invalidArgument } from './errors.ts';
 import {
   deleteResponse,
+  isRangeReply,
   putResponse,
   type QueryReply,
   rangeResponse,
@@ -13,12 +14,12 @@ import {
   toRemoveOp,
   toSetOp,
   type Writable,
-  withoutOutlines,
 } from './key-ops.ts';
 import type { EntryConverter } from './large-replies.ts';
 import { clampToStoreRange, toKeyRange } from './ranges.ts';
 import type {
   Compare,
+  DeleteRangeRequest,
   RangeRequest,
   RequestOp,
   ResponseHeader,
@@ -26,8 +27,9 @@ import type {
   TxnRequest,
   TxnResponse,
 } from './schema.ts';
+import type { WrittenOutlines } from './written-outlines.ts';
 
-type ConvertRange = (range: RangeRequest) => KeyOp;
+export type ConvertRange = (range: RangeRequest) => KeyOp;
 
 export function isReadOnly({ success, failure }: TxnRequest): boolean {
   const isRead = ({ requestRange, requestTxn }: RequestOp) =>
@@ -157,13 +159,14 @@ export interface TxnResult {
 /** Maps a Range and the result of its operation to the keys that it read. If it throws, the call fails. */
 export type ResultOfRange = (range: RangeRequest, result: object) => QueryReply;
 
-/** `header` has the revision after the transaction. */
+/** `header` has the revision after the transaction. `outlines` is for one that writes. */
 export function txnResponse(
   request: TxnRequest,
   result: TxnResult,
   header: ResponseHeader,
   converter: EntryConverter,
   resultOfRange: ResultOfRange = (_, result) => result as QueryReply,
+  outlines?: WrittenOutlines,
 ): TxnResponse {
   // Each operation has its own header. Those before the first write carry the previous revision.
   const headerBeforeWrites = { ...header };
@@ -180,15 +183,20 @@ export function txnResponse(
   };
   const responseOf = (op: RequestOp, opResult: object): ResponseOp => {
     if (op.requestRange !== null) {
-      const reply = withoutOutlines(op.requestRange, resultOfRange(op.requestRange, opResult));
+      const read = resultOfRange(op.requestRange, opResult);
+      const reply =
+        outlines !== undefined && isRangeReply(read) ? outlines.correctRange(op.requestRange, read) : read;
       return { responseRange: rangeResponse(currentHeader, reply, converter) };
     }
-    if (op.requestPut !== null)
+    if (op.requestPut !== null) {
+      outlines?.notePut(op.requestPut);
       return { responsePut: putResponse(markWritten(), op.requestPut, opResult as ReplyOf<'set'>) };
+    }
     if (op.requestTxn !== null) return { responseTxn: branchResponse(op.requestTxn, opResult as TxnResult) };
     const deletion = opResult as ReplyOf<'remove'>;
     const deleteHeader = deletion.removed > 0 ? markWritten() : currentHeader;
-    return { responseDeleteRange: deleteResponse(deleteHeader, deletion, converter) };
+    const shown = outlines?.correctDeletion(op.requestDeleteRange as DeleteRangeRequest, deletion);
+    return { responseDeleteRange: deleteResponse(deleteHeader, shown ?? deletion, converter) };
   };
   return branchResponse(request, result);
 }

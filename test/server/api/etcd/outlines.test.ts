@@ -54,7 +54,8 @@ describe(
     });
 
     it('are removed with their prefix, and are left out of its past too', async () => {
-      expect(await client.outcome('DeleteRange', APP)).to.include({ deleted: STORED.length });
+      expect(await client.outcome('DeleteRange', APP)).to.include({ deleted: LISTED.length });
+      expect((await range({ key: '\0', rangeEnd: '\0' })).keys).to.deep.equal([]);
       await put(['/app/new/.raftline-outline']);
       expect({
         past: await range({ ...APP, revision: rev, limit: 1 }),
@@ -90,13 +91,84 @@ describe(
       });
     });
 
-    it('are left out of the ranges of a Txn, whether or not it writes', async () => {
-      for (const writes of [[], [{ requestPut: { key: 'other' } }]]) {
-        const { responses } = (await client.outcome('Txn', {
-          success: [{ requestRange: APP }, ...writes],
-        })) as Any;
-        expect(pageOf(responses[0].responseRange)).to.deep.equal({ keys: LISTED, count: 2, more: false });
-      }
+    describe('in a Txn that writes', () => {
+      const WRITE = { requestPut: { key: 'other' } };
+      const COUNT = { requestRange: { ...APP, countOnly: true } };
+      const FIRST = { requestRange: { ...APP, limit: 1 } };
+      const responsesTo = async (...success: object[]): Promise<Any[]> =>
+        ((await client.outcome('Txn', { success })) as Any).responses;
+      const pagesIn = (responses: Any[]) =>
+        responses.flatMap(({ responseRange }) => (responseRange ? [pageOf(responseRange)] : []));
+
+      it('each Range has the reply that it has on its own', async () => {
+        await put(['/app/db/host']);
+        const ranges = [
+          APP,
+          ...[1, 2, 3, Number.MAX_SAFE_INTEGER].map(limit => ({ ...APP, limit })),
+          { ...APP, key: '/app/a\0', limit: 1 },
+          { ...APP, limit: 1, sortOrder: 2 },
+          { ...APP, limit: 1, sortTarget: 3, keysOnly: true },
+          { ...APP, limit: 1, maxModRevision: rev },
+          { ...APP, countOnly: true },
+          { ...APP, limit: 1, revision: -1 },
+          { ...prefixRange('/app/z/'), limit: 1 },
+          { key: '/app/', rangeEnd: '\0', limit: 1, maxCreateRevision: rev },
+          { key: OUTLINE },
+        ];
+        await put(['other']);
+        for (const reads of [ranges, [...ranges, { ...APP, limit: 1, revision: rev }]]) {
+          const expected = await Promise.all(reads.map(range));
+          const success = reads.map(requestRange => ({ requestRange }));
+          expect(pagesIn(await responsesTo(...success, WRITE))).to.deep.equal(expected);
+          expect(pagesIn(await responsesTo(...success)), 'without a write').to.deep.equal(expected);
+          const [nested] = await responsesTo({ requestTxn: { success } }, WRITE);
+          expect(pagesIn(nested.responseTxn.responses), 'nested').to.deep.equal(expected);
+        }
+      });
+
+      it('a Range leaves out those that earlier operations have added', async () => {
+        const puts = ['/app/.a/.raftline-outline', '/app/.b/.raftline-outline', OUTLINE].map(key => ({
+          requestPut: { key },
+        }));
+        const request = { requestRange: { ...prefixRange('/app/'), rangeEnd: '/app/b', limit: 1 } };
+        expect(pagesIn(await responsesTo(...puts, request, COUNT))).to.deep.equal([
+          { keys: ['/app/a'], count: 1, more: false },
+          { keys: [], count: 2, more: false },
+        ]);
+      });
+
+      for (const [deleted, requestDeleteRange, count] of [
+        ['a prefix', prefixRange('/app/db/'), 1],
+        ['an outline', { key: OUTLINE }, 2],
+        ['all later keys', { key: '/app/b', rangeEnd: '\0' }, 1],
+      ] as const)
+        it(`a Range does not subtract those that went with the deletion of ${deleted}`, async () => {
+          const pages = pagesIn(await responsesTo(FIRST, { requestDeleteRange }, COUNT));
+          expect(pages.map(page => page.count)).to.deep.equal([2, count]);
+          expect(await range(COUNT.requestRange), 'the store afterwards').to.include({ count });
+        });
+
+      it('a DeleteRange leaves them out of its count and its previous keys', async () => {
+        const responses = await responsesTo(
+          { requestDeleteRange: { ...prefixRange('/app/db/'), prevKv: true } },
+          { requestDeleteRange: { key: OUTLINE } },
+          { requestDeleteRange: APP },
+        );
+        const deletions = responses.map(({ responseDeleteRange: { deleted, prevKvs = [] } }) => ({
+          deleted,
+          keys: prevKvs.map(({ key }: Any) => key),
+        }));
+        expect(deletions).to.deep.equal([
+          { deleted: 1, keys: ['/app/db/host'] },
+          { deleted: 1, keys: [] },
+          { deleted: 1, keys: [] },
+        ]);
+      });
+
+      it('a comparison over a range sees them', async () => {
+        const compare = [{ ...prefixRange('/app/z/'), target: 0, result: 1, version: 0 }];
+        expect(await client.outcome('Txn', { compare, success: [WRITE] })).to.include({ succeeded: true });
+      });
     });
 
     it('stay in the line protocol, which neither shares replies with a Range nor takes its filter', async () => {

@@ -49,7 +49,7 @@ export class ScriptedNode {
   readonly requests: Any[] = [];
   readonly calls: Any[] = [];
   readonly clients: Any[] = [];
-  readonly service: Any = { ...withoutRaft({ stage: 8, execute: () => {} }) };
+  readonly service: Any = { ...withoutRaft({ stage: 8, execute: () => {} }), store: new Store() };
   readonly server: Any = { service: this.service, now, ledger: new Ledger(UNLIMITED_HEAP) };
   readonly clock = simulation().main.clock;
   readonly leaseIds = new LeaseIds({ random: () => 0 } as Any);
@@ -75,7 +75,7 @@ export class ScriptedNode {
   }
 
   compactTo(compacted: number): void {
-    this.service.store = { history: { compacted } };
+    this.service.store = { history: { compacted }, outlineKeys: new Store().outlineKeys };
   }
 
   sent(op: string): Any[] {
