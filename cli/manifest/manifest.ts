@@ -1,4 +1,5 @@
 /* Reads raftline.yaml. raftline.schema.json describes the same settings for editors. */
+
 import { dirname, isAbsolute, join } from 'node:path';
 import { RECORD_PREFIX } from '../../client/config/layer-records.ts';
 import { jsonTextOf } from '../../config/document/json-text.ts';
@@ -15,6 +16,7 @@ import { type Field, key as text } from '../../src/wire/fields.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { type ListedPolicy, POLICY_OPS } from '../../src/wire/policy-ops.ts';
 import { SettingsError } from '../formats/tree.ts';
+import { findNegation } from '../options/patterns.ts';
 import { containsName, directoryPrefix } from '../options/prefix.ts';
 import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
 import type { Problems } from './problems.ts';
@@ -205,6 +207,8 @@ class ManifestReader {
     // Such a pattern would match nothing, and so leave its secret unprotected.
     for (const pattern of encrypt.filter(pattern => pattern.startsWith(prefix)))
       this.#report(pathOf(prefix), `patterns are relative to their layer; remove ${prefix} from ${pattern}`);
+    const negation = findNegation(encrypt);
+    if (negation !== undefined) this.#report(pathOf(prefix), negation);
     const layer: Layer = {
       prefix,
       file: this.#resolve(file),
