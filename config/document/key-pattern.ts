@@ -43,3 +43,8 @@ function matchesWhole(pattern: string, text: string): boolean {
 export function reachesBelow(pattern: string, path: string): boolean {
   return pattern.replace(/^\//, '').startsWith(`${path.replace(/^\//, '')}/`);
 }
+
+/** Whether a pattern ends in the name of a key, as `*token` and `pin` do. `db`, `db/*` and `*token*` may cover others too. */
+export function endsInNameOf(pattern: string, path: string): boolean {
+  return !pattern.endsWith('*') && matchesWhole(pattern.replace(/^\//, ''), path.replace(/^\//, ''));
+}

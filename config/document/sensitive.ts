@@ -1,7 +1,7 @@
 import { expandValue } from './document.ts';
 import { encryptedParts } from './encrypted.ts';
 import { isJsonList, isJsonObject, jsonMembersOf, MAX_MEMBER_KEY_CHARS } from './json-members.ts';
-import { matchesKeyPattern, reachesBelow } from './key-pattern.ts';
+import { endsInNameOf, matchesKeyPattern, reachesBelow } from './key-pattern.ts';
 import { isOutline } from './outline.ts';
 import { policiesNear } from './policy-index.ts';
 
@@ -37,6 +37,16 @@ export function isSensitive(
         !isOutline(key, value) &&
         ([...expandValue(key, value).keys()].some(isMarked) || hasMarkedItem(key, value, isMarked)),
     )
+  );
+}
+
+/** Whether a pattern singles out a key as a secret, so that its text is no number. `true` and `false` stay switches. */
+export function isNamedSecret(policies: readonly SensitivePatterns[], key: string, text: string): boolean {
+  if (/^\s*(?:true|false)\s*$/.test(text)) return false;
+  return sensitivePoliciesOf(policies, key).some(
+    ({ prefix, base = '', sensitive = [], encrypt = [] }) =>
+      key.startsWith(prefix) &&
+      [...sensitive, ...encrypt].some(pattern => endsInNameOf(pattern, base + key.slice(prefix.length))),
   );
 }
 

@@ -17,7 +17,7 @@ import { missesNarrowly } from '../document/key-pattern.ts';
 import { isOutline } from '../document/outline.ts';
 import { parentsOf } from '../document/paths.ts';
 import { policiesNear } from '../document/policy-index.ts';
-import { isSensitive, KEPT_VALUE, sensitivePoliciesOf } from '../document/sensitive.ts';
+import { isNamedSecret, isSensitive, KEPT_VALUE, sensitivePoliciesOf } from '../document/sensitive.ts';
 import { mayHoldToken, unwrapTokens } from '../document/token.ts';
 import type { Goal, PlanPolicy, Version } from './planning/goals.ts';
 import type { SecretFinding } from './secrets/warnings.ts';
@@ -249,7 +249,11 @@ export function looksSecret({ key, text }: ValuePart): boolean {
 /** Whether readers take a value without a type for a string, even if it looks like a number or a boolean. */
 export function isSecretText(policies: readonly PlanPolicy[], key: string, text: string): boolean {
   // A sensitive pattern such as `db/*` covers a port too.
-  return encryptsKey(policies, key) || (looksSecret({ key, text }) && isSensitive(policies, key, text));
+  return (
+    encryptsKey(policies, key) ||
+    isNamedSecret(policies, key, text) ||
+    (looksSecret({ key, text }) && isSensitive(policies, key, text))
+  );
 }
 
 /** The patterns that would encrypt or mask a key, but for its case or a dot. */

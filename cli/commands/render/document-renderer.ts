@@ -2,6 +2,7 @@
 import { hasCode } from '../../../client/errors.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
+import { isNamedSecret } from '../../../config/document/sensitive.ts';
 import { ANY_SHAPE, type Shape } from '../../../config/document/shape.ts';
 import { type ConfigNode, DocumentError, Literal, unlessTooComplex } from '../../../config/document/tree.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
@@ -74,9 +75,12 @@ export class DocumentRenderer implements Renderer {
     const shaped = layers.map((layer, index) => ({
       ...layer,
       shape: shapes[index],
-      // A pattern such as `db/*` covers a port too, so the name of a sensitive key must look like a password's.
+      // A pattern such as `db/*` covers a port too, so a sensitive key must be named by its pattern, or like a password.
       isSecret: (key: string, text: string) =>
         decrypted.has(key) ||
+        layers.some(({ prefix }) =>
+          isNamedSecret(notes.sensitive ?? [], prefix + key.slice(layer.prefix.length), text),
+        ) ||
         (looksSecret({ key, text }) &&
           isSensitiveInAnyLayer(layers, notes, key.slice(layer.prefix.length), text)),
     }));

@@ -150,6 +150,24 @@ describe(
       },
     );
 
+    slow.it('a sensitive number is a string if a pattern ends in its name, also in an export', async () => {
+      await client.setPolicy('/common/', {
+        sensitive: ['*token', 'pin', '/a/code', 'db', 'db2/*', '*nonce*'],
+      });
+      const strings = { token: '1', 'api/my_token': '2', pin: '3', 'a/code': '4' };
+      const others = { 'db/port': 5, 'db2/port': 6, nonce: 7, 'a/pin': 8, token_ttl: 9, use_token: true };
+      const expected = { ...strings, ...others };
+      for (const prefix of ['/common/', '/prod/']) {
+        await write(
+          Object.fromEntries(Object.entries(expected).map(([path, value]) => [prefix + path, String(value)])),
+        );
+        const command = prefix === '/prod/' ? RENDER : ['export', prefix, '--reveal'];
+        const document = JSON.parse((await cluster.run(...command, '--format', 'json')).out);
+        for (const [path, value] of Object.entries(expected))
+          expect(document, command[0]).to.have.nested.property(path.replace('/', '.'), value);
+      }
+    });
+
     it('YAML quotes the texts for which PyYAML or SnakeYAML would refuse the file', async () => {
       await write({ '/prod/<<': '<<', '/prod/a': '=', '/prod/b': '\uffff' });
       expect((await cluster.run(...RENDER, '--format', 'yaml')).out).to.equal(
