@@ -24,7 +24,14 @@ export function isTextBySchema(literal: Literal, { types }: Shape): boolean {
 
 /** Whether a stored text without a type looks like a number or a boolean, but the schema allows a string too. */
 export function isGuessedLiteral(text: string, { types }: Shape): boolean {
-  return allowsType(types, 'string') && unquotedValue(text.trim()) instanceof Literal;
+  return (
+    allowsType(types, 'string') && (unquotedValue(text.trim()) instanceof Literal || isCapitalBoolean(text))
+  );
+}
+
+/** Whether a text is a boolean as Python and YAML write it, but not JSON. */
+export function isCapitalBoolean(text: string): boolean {
+  return /^\s*(?:True|TRUE|False|FALSE)\s*$/.test(text);
 }
 
 /** The JSON text that a stored list or object has for a literal. Undefined if it has another value in that place. */

@@ -28,7 +28,7 @@ export interface ReadOptions {
    * How a text is read outside exact documents.
    * - `text`: as a string. A setting then parses it by the type of its default.
    * - `json`: as JSON, if it is valid and the schema allows its type.
-   * - `switches`: as `json`. In any document, a word such as `False` is also a boolean where one is expected.
+   * - `switches`: as `json`. In any document, `False` without a type is a boolean too, as is `off` where one is expected.
    * - `reimportable`: as JSON only if an import would store the same text again. A JSON object stays a string.
    */
   readonly plainValues: 'text' | 'json' | 'switches' | 'reimportable';

@@ -4,6 +4,7 @@
  */
 import { plainScalar } from '../../document/plain-scalar.ts';
 import { type ConfigNode, Literal, parsePlainJson } from '../../document/tree.ts';
+import { isCapitalBoolean } from '../../document/unquoted.ts';
 import type { Member } from './merge.ts';
 import type { Place, StoredValue } from './precedence.ts';
 import type { ReadFinding } from './warnings.ts';
@@ -11,8 +12,8 @@ import type { ReadFinding } from './warnings.ts';
 const SWITCH_WORD = /^\s*(?:true|false|yes|no|on|off)\s*$/i;
 
 /**
- * The boolean that a word stands for, where an outline or a schema has one. Over a boolean without a type, only `true`
- * and `false` count. `overridden` is the member of a lower JSON object.
+ * The boolean that a word stands for, where an outline or a schema has one. Without a type, `True` and `False` count,
+ * and over a boolean those two words in any case. `overridden` is the member of a lower JSON object.
  */
 export function booleanOfSwitch(
   stored: StoredValue,
@@ -22,8 +23,8 @@ export function booleanOfSwitch(
   const { text = '', node } = stored;
   if (!SWITCH_WORD.test(text) || readsAsBoolean(stored)) return undefined;
   const isGuessed = !node.isTyped && node.shape.types === undefined && /true|false/i.test(text);
-  if (!expectsBoolean(stored) && !(isGuessed && (isBoolean(overridden) || hasBoolean(place.below))))
-    return undefined;
+  const looksBoolean = () => isCapitalBoolean(text) || isBoolean(overridden) || hasBoolean(place.below);
+  if (!expectsBoolean(stored) && !(isGuessed && looksBoolean())) return undefined;
   return new Literal(String(/true|yes|on/i.test(text)));
 }
 

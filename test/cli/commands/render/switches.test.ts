@@ -13,7 +13,7 @@ describe(
 
     async function importExactly(prefix: string, text: string): Promise<void> {
       const file = cluster.write('app.yaml', text);
-      expect(await cluster.run('import', file, '--prefix', prefix, '--exact')).to.include({ status: 0 });
+      expect(await cluster.run('import', file, '--prefix', prefix)).to.include({ status: 0 });
     }
 
     const write = (values: Record<string, string>) =>
@@ -32,10 +32,47 @@ describe(
       });
     });
 
+    it('is a boolean without any type if it is True or False, which other readers keep', async () => {
+      const file = cluster.write('app.env', 'A=False\nB=TRUE\nC=off');
+      await cluster.run('import', file, '--prefix', '/base/');
+      await write({ '/base/D': 'x', '/prod/D': 'True\n' });
+      expect(await rendered()).to.deep.equal({ A: false, B: true, C: 'off', D: true });
+      expect(await render('yaml')).to.deep.equal({
+        status: 0,
+        out: 'A: false\nB: true\nC: "off"\nD: true\n',
+        err: '',
+      });
+      expect((await render('properties')).out).to.include('A=False');
+      expect((await cluster.run('export', '/base/', '--format', 'json')).out).to.include('"A": "False"');
+      const settings = cluster.client().settings('/', { base: {} });
+      await settings.$ready;
+      expect(settings.base).to.include({ A: 'False' });
+    });
+
+    slow.it('stays the text False where an outline, a schema or a pattern says so', async () => {
+      await importExactly('/base/', 'quoted: "False"');
+      await cluster.client().setPolicy('/base/', {
+        schema: { properties: { name: { type: 'string' } } },
+        sensitive: ['pin', 'db/*'],
+      });
+      await write({
+        '/prod/quoted': 'True',
+        '/prod/name': 'False',
+        '/prod/pin': 'False',
+        '/prod/db/ssl': 'False',
+      });
+      expect(await rendered()).to.deep.equal({
+        quoted: 'True',
+        name: 'False',
+        pin: 'False',
+        db: { ssl: false },
+      });
+    });
+
     it('is a boolean over one without a type only if it is true or false', async () => {
       await write({ '/base/a': 'true', '/base/b': 'true', '/base/c': 'x', '/base/d': '{"e":false}' });
-      await write({ '/prod/a': 'False', '/prod/b': 'off', '/prod/c': 'False', '/prod/d/e': 'TRUE' });
-      expect(await rendered()).to.deep.equal({ a: false, b: 'off', c: 'False', d: { e: true } });
+      await write({ '/prod/a': 'fAlse', '/prod/b': 'off', '/prod/c': 'fAlse', '/prod/d/e': 'tRUE' });
+      expect(await rendered()).to.deep.equal({ a: false, b: 'off', c: 'fAlse', d: { e: true } });
     });
 
     slow.it(
