@@ -1,5 +1,6 @@
 /* Prints a document such that `parse` of its format, and other programs, read the same tree from it. */
 
+import { withBareParts } from '../../config/document/bare-marks.ts';
 import { isTimeOfDay, withFloatTag } from '../../config/document/plain-scalar.ts';
 import { type ConfigMap, type ConfigNode, Literal, StrictLiteral } from '../../config/document/tree.ts';
 import { type Member, type StoredValue, treeOfMembers } from '../../config/engine/read.ts';
@@ -26,7 +27,8 @@ export function printTree(tree: ConfigMap, format: 'yaml' | 'json', escapeForOut
 /** Any other value, such as the commit `4512e34` of a YAML file, is left to the reader of the file. */
 function keepKnownTypes(value: ConfigNode, source: StoredValue | undefined): ConfigNode {
   if (source?.node.isBlank && source.text === undefined) return NO_VALUE;
-  return source?.node.isStrict ? spellOutTypes(value) : value;
+  const marks = source?.node.marks;
+  return withBareParts(marks?.strict ? spellOutTypes(value) : value, marks);
 }
 
 /**

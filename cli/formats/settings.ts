@@ -104,6 +104,7 @@ export async function parseSettings(
     const destination = {
       stored,
       editedAs,
+      keepsBareNames: format !== 'yaml',
       prunes,
       hasEmptyStrings,
       isSecret,

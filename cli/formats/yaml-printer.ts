@@ -1,4 +1,5 @@
-/* Prints a tree as block-style YAML, which parsers of YAML 1.1 and 1.2 read alike. */
+/* Prints a tree as block-style YAML, which the common parsers read alike. */
+import { isBareString } from '../../config/document/bare-strings.ts';
 import { type ConfigMap, type ConfigNode, Literal } from '../../config/document/tree.ts';
 
 const INDENT = '  ';
@@ -11,18 +12,6 @@ const UNPRINTABLE = /(?!\n)[\p{Cc}\p{Cs}]/u;
 /** What would start another kind of node, or end a plain scalar (§7.3.3). */
 const INDICATOR = /^[,[\]{}#&*!|>'"%@`]|^[?-](?: |$)|:(?: |$)| #/;
 const DOCUMENT_MARKER = /^(?:---|\.\.\.)/;
-/** The plain scalars that are not strings in one of the versions. Helm reads `no`, `0777` and `12:30` as 1.1 does. */
-const OTHER_TYPE = wholeTextOf([
-  /|~|[Nn]ull|NULL/,
-  /[Tt]rue|TRUE|[Ff]alse|FALSE|[YyNn]|[Yy]es|YES|[Nn]o|NO|[Oo]n|ON|[Oo]ff|OFF/,
-  /0o[0-7]+|[-+]?(?:0b[01_]+|0x[\da-fA-F_]+)/,
-  /[-+]?(?:\d[\d_]*)?(?:\.[\d_]*(?:[eE][-+]?\d+)?|[eE][-+]?\d+)/,
-  /[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN)/,
-  /[-+]?\d[\d_]*(?:(?::[0-5]?\d)+(?:\.[\d_]*)?)?/,
-  /\d{4}-\d\d?-\d\d?(?:(?:[Tt]| +)\d\d?:\d\d?:\d\d?(?:\.\d+)?(?: *(?:Z|[-+][012]?\d(?::\d\d)?))?)?/,
-  // The merge key and the default value. Without quotes, PyYAML refuses the whole file.
-  /<<|=/,
-]);
 
 export function printYaml(tree: ConfigMap, escapeLine: (line: string) => string): string {
   /** `indent` is that of the lines after the first, which the caller has begun. */
@@ -33,13 +22,15 @@ export function printYaml(tree: ConfigMap, escapeLine: (line: string) => string)
     if (isEmpty(node)) return Array.isArray(node) ? '[]' : '{}';
     const lines: string[] = [];
     if (Array.isArray(node)) for (const item of node) lines.push(`- ${printNode(item, indent + INDENT)}`);
-    else for (const [name, member] of node) lines.push(printMember(name, member, indent));
+    else
+      for (const [name, member] of node)
+        lines.push(printMember(name, member, indent, node.bareNames?.has(name)));
     return lines.join(`\n${indent}`);
   }
 
-  function printMember(name: string, node: ConfigNode, indent: string): string {
+  function printMember(name: string, node: ConfigNode, indent: string, isBare = false): string {
     const needsQuotes = name.includes('\n') || (indent === '' && DOCUMENT_MARKER.test(name));
-    const key = needsQuotes ? quote(name) : printString(name, indent);
+    const key = needsQuotes ? quote(name) : printString(name, indent, isBare);
     const value = printNode(node, indent + INDENT);
     const space = value === '' ? '' : ' ';
     if (isLongKey(name, key)) return `? ${key}\n${indent}:${space}${value}`;
@@ -47,10 +38,10 @@ export function printYaml(tree: ConfigMap, escapeLine: (line: string) => string)
     return isBlock ? `${key}:\n${indent}${INDENT}${value}` : `${key}:${space}${value}`;
   }
 
-  function printString(text: string, indent: string): string {
+  function printString(text: string, indent: string, isBare = false): string {
     if (needsEscapes(text)) return quote(text);
     if (text.includes('\n')) return printBlockScalar(text, indent);
-    return INDICATOR.test(text) || OTHER_TYPE.test(text) ? quote(text) : text;
+    return INDICATOR.test(text) || !(isBare || isBareString(text)) ? quote(text) : text;
   }
 
   function quote(text: string): string {
@@ -82,8 +73,4 @@ function printBlockScalar(text: string, indent: string): string {
 
 function isEmpty(node: ConfigMap | ConfigNode[]): boolean {
   return (Array.isArray(node) ? node.length : node.size) === 0;
-}
-
-function wholeTextOf(patterns: readonly RegExp[]): RegExp {
-  return new RegExp(`^(?:${patterns.map(({ source }) => source).join('|')})$`);
 }

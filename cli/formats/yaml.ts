@@ -16,6 +16,7 @@ import {
   type Scalar,
   type YAMLError,
 } from 'yaml';
+import { markBareName } from '../../config/document/bare-marks.ts';
 import { isAmbiguous, plainScalar, withFloatTag } from '../../config/document/plain-scalar.ts';
 import {
   AmbiguousLiteral,
@@ -234,6 +235,8 @@ class TreeBuilder {
         if (ownNames.has(name)) rejectDuplicate(this.#lineOf(key), name);
         ownNames.add(name);
         map.set(name, child);
+        map.bareNames?.delete(name);
+        if ((isPlain && key.tag === undefined) || typeof keyNode !== 'string') markBareName(map, name);
         this.#onMember?.(map, name, this.#lineOf(key), spanOf(value));
       }
     }
@@ -250,6 +253,7 @@ class TreeBuilder {
           this.#lineOf(key),
           `exceeds the limit of ${MAX_MERGED_ENTRIES} merged entries; split the file`,
         );
+      for (const name of (source as ConfigMap).bareNames ?? []) if (!map.has(name)) markBareName(map, name);
       for (const [name, child] of source) if (!map.has(name)) map.set(name, child);
     }
   }

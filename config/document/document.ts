@@ -18,6 +18,7 @@ import { isObject } from '../../src/wire/json.ts';
 import { textsByPathOf } from './key-texts.ts';
 import {
   directoryOutlinedBy,
+  type Marks,
   type MemberType,
   NO_OUTLINES,
   type Outline,
@@ -58,14 +59,17 @@ export class DocumentNode {
   outline: Outline | undefined;
   /** The type that the outline of the parent lists. */
   type: MemberType | undefined;
-  /** Whether that outline lists it as `strict`. */
-  isStrict = false;
-  /** Whether it lists it as `blank`. */
-  isBlank = false;
+  /** The marks with which that outline lists it. */
+  marks: Marks | undefined;
 
   constructor(key: string, shape: Shape) {
     this.key = key;
     this.shape = shape;
+  }
+
+  /** Whether it is listed as a YAML name without a value. */
+  get isBlank(): boolean {
+    return this.marks?.blank === true;
   }
 
   /** A null of an outline lasts until a key is written at its path or below it. */
@@ -168,8 +172,7 @@ export class Document {
       node.outline ??= outline;
       member.isExact ||= outline !== undefined;
       member.type ??= listed?.type;
-      member.isStrict ||= listed?.strict === true;
-      member.isBlank ||= listed?.blank === true;
+      member.marks ??= listed;
       node.members.set(name, member);
       node = member;
     }

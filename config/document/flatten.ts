@@ -7,6 +7,7 @@
 import { parseJson as parseOrUndefined } from '../../src/wire/json.ts';
 import { LARGE_LIMITS } from '../../src/wire/limits.ts';
 import { isLongerThan } from '../../src/wire/text.ts';
+import { bareMarksOf, keptBareMarksOf, markBareName } from './bare-marks.ts';
 import { isJsonObject } from './json-members.ts';
 import { jsonTextOf } from './json-text.ts';
 import { KeyTexts } from './key-texts.ts';
@@ -17,6 +18,7 @@ import {
   guessTypeOf,
   isObjectListed,
   isOutline,
+  type Marks,
   type Member,
   type MemberType,
   outlineKeyOf,
@@ -38,7 +40,7 @@ import {
   unlessTooComplex,
   unquotedValue,
 } from './tree.ts';
-import { type Ambiguity, isTextBySchema, storedJsonOf } from './unquoted.ts';
+import { type Ambiguity, isCapitalBoolean, isTextBySchema, storedJsonOf } from './unquoted.ts';
 
 export interface FlatDocument {
   /** The text to store at each path, including the outlines. */
@@ -53,6 +55,8 @@ export interface Destination {
   readonly stored?: ReadonlyMap<string, string>;
   /** Set if the document is an export in this format that a user has edited. It records only what it needs. */
   readonly editedAs?: 'yaml' | 'json' | undefined;
+  /** Set for a format that quotes every name or none, so that a name stays bare in YAML if it is stored so. */
+  readonly keepsBareNames?: boolean | undefined;
   /** Whether the stored members that the document lacks will be removed. */
   readonly prunes?: boolean | undefined;
   /** Whether a YAML name without a value is the empty string, and not null. */
@@ -103,6 +107,7 @@ export function mergeMaps(maps: readonly ConfigMap[], depth = 0): ConfigMap {
   const merged: ConfigMap = new Map();
   for (const [name, layers] of layersByName(maps))
     merged.set(name, layers.length > 1 ? mergeMaps(layers as ConfigMap[], depth + 1) : (layers[0] ?? null));
+  for (const map of maps) for (const name of map.bareNames ?? []) markBareName(merged, name);
   return merged;
 }
 
@@ -134,8 +139,12 @@ class Flattener {
         this.addObject(written, `${directory}${memberPath}/`, slot.shape, depth + 1, records);
         continue;
       }
-      const member = { name, ...this.#addMember(this.#interpret(written, slot), slot) };
-      if (unlisted.has(name)) continue;
+      const member = {
+        name,
+        ...this.#addMember(this.#interpret(written, slot), slot),
+        ...this.#bareMarksOf(object, name, slot),
+      };
+      if (unlisted.has(name) || this.#staysUntyped(written, member, slot)) continue;
       members.set(memberPath, member);
       const path = directory + memberPath;
       const texts = { before: this.#stored.textAt(path), after: this.texts.byPath.get(path) };
@@ -165,6 +174,20 @@ class Flattener {
     if (outline === undefined) return { outline: false, order: false };
     const order = outline.size === 0 ? outer.order : recordedOrderOf(outline.values()).length > 0;
     return { outline: true, order };
+  }
+
+  #bareMarksOf(parent: ConfigMap, name: string, { directory, memberPath }: Slot): Marks | undefined {
+    if (this.#destination.keepsBareNames)
+      return keptBareMarksOf(this.#stored.outlineOf(directory)?.get(memberPath));
+    return bareMarksOf(parent, name, this.texts.byPath.has(directory + memberPath));
+  }
+
+  /** An editor shows a `False` without a type in quotes. Listing it as a string would make it true for readers of `render`. */
+  #staysUntyped(node: ConfigNode, { name, bare }: Member, { directory, memberPath }: Slot): boolean {
+    if (this.#destination.editedAs === undefined || typeof node !== 'string' || name !== memberPath || bare)
+      return false;
+    const isUnchanged = isCapitalBoolean(node) && this.#stored.textAt(directory + memberPath) === node;
+    return isUnchanged && !name.includes('/') && !this.#stored.outlineOf(directory)?.has(memberPath);
   }
 
   /** Turns an unquoted value into a string where that is its meaning. */
@@ -292,7 +315,9 @@ function withPositions(members: ReadonlyMap<string, Member>): Map<string, Member
 
 function withoutPlainObjects(members: ReadonlyMap<string, Member>): Map<string, Member> {
   return new Map(
-    [...members].filter(([path, { name, type }]) => type !== 'object' || isObjectListed(name, path)),
+    [...members].filter(
+      ([path, { name, type, bare }]) => type !== 'object' || bare || isObjectListed(name, path),
+    ),
   );
 }
 

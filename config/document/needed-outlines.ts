@@ -6,20 +6,22 @@ import { plainScalar } from './plain-scalar.ts';
 import { readValue, type Shape } from './shape.ts';
 import type { StoredKeys } from './stored-keys.ts';
 import { Literal } from './tree.ts';
-import { isGuessedLiteral } from './unquoted.ts';
+import { isCapitalBoolean, isGuessedLiteral } from './unquoted.ts';
 
 /** Whether a reader would guess the name of a member from its path, and its type from its text. */
 export function isEvident(
   path: string,
-  { name, type, strict }: Member,
+  { name, type, strict, bare, bareNames, bareValues }: Member,
   parent: Shape,
   { before, after }: Readonly<Record<'before' | 'after', string | undefined>>,
   isSecret: (text: string) => boolean,
 ): boolean {
   const [step, next] = splitPath(path, parent);
-  if (step?.name !== name || next !== undefined) return false;
+  if (step?.name !== name || next !== undefined || bare || bareNames || bareValues) return false;
   if (after === undefined) return type === 'object';
   if (strict && after !== before) return false;
+  if (after !== before && isCapitalBoolean(after) && step.shape.types === undefined)
+    return type === 'string' && isSecret(after);
   const isString =
     typeof readValue(after, step.shape.types) === 'string' ||
     (isGuessedLiteral(after, step.shape) && isSecret(after));

@@ -23,6 +23,8 @@ export interface TextChange {
 export type MemberTexts = (key: string) => TextChange | undefined;
 
 const MAX_VALUE_CHARS = 40;
+/** The marks that are a difference. */
+const VISIBLE_MARKS = ['blank', 'bare', 'bareNames', 'bareValues'] as const;
 
 /**
  * A value as diffs compare it. An outline lists the same value as `strict` if it comes from JSON, but not if it comes
@@ -43,8 +45,8 @@ export function areDifferent(key: string, first: string | null | undefined, seco
 }
 
 /**
- * The outlines among these changes that only record what was never recorded: the types of stored keys, their order, or
- * that a null was a YAML name without a value. No stored outline contradicts them.
+ * The outlines among these changes that only record what was never recorded: the types of stored keys, their order, that
+ * a null was a YAML name without a value, or that something had no quotes. No stored outline contradicts them.
  */
 export function findFirstRecords(changes: ReadonlyMap<string, TextChange>): Set<string> {
   // An object without keys exists only as its outline. If that has a member with a key, the key shows whether it is new.
@@ -61,9 +63,13 @@ export function findFirstRecords(changes: ReadonlyMap<string, TextChange>): Set<
   const isFirstRecord = (directory: string, { before, after }: TextChange): boolean => {
     const [old, next] = [parseOutline(before), parseOutline(after)];
     if (old === undefined || next === undefined) return before === null && next !== undefined;
-    const isKept = ([path, { name, type, blank }]: [string, Member]): boolean => {
+    const isKept = ([path, listed]: [string, Member]): boolean => {
       const member = next.get(path);
-      return member?.name === name && member.type === type && (!blank || member.blank === true);
+      return (
+        member?.name === listed.name &&
+        member.type === listed.type &&
+        VISIBLE_MARKS.every(mark => !listed[mark] || member[mark])
+      );
     };
     const order = recordedOrderOf(old.values());
     const ordered = new Set(order);
@@ -121,6 +127,7 @@ export class OutlineChange {
     const lines = this.#paths.flatMap(
       path => this.#describeMember(path, textsOf(this.directory + path)) ?? [],
     );
+    lines.push(...this.#describeQuotes());
     const [oldOrder = [], order = []] = [this.#before, this.#after].map(outline =>
       recordedOrderOf(outline.values()),
     );
@@ -134,6 +141,18 @@ export class OutlineChange {
     else if (oldOrder.length > 0 && order.length === 0 && this.#after.size > 0)
       lines.push('(order: sorted by name)');
     return lines;
+  }
+
+  /** Lines such as `"404" → 404`, for the stored members whose quotes in YAML change. */
+  #describeQuotes(): string[] {
+    return [...this.#after].flatMap(([path, { name, bare, bareNames, bareValues }]) => {
+      const old = this.#before.get(path);
+      if (old === undefined) return [];
+      const lines = old.bare === bare ? [] : [bare ? `"${name}" → ${name}` : `${name} → "${name}"`];
+      if (old.bareNames !== bareNames || old.bareValues !== bareValues)
+        lines.push(`${name}: (other quotes in YAML)`);
+      return lines;
+    });
   }
 
   #describeMember(path: string, texts: TextChange | undefined): string | undefined {

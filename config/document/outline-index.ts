@@ -1,10 +1,12 @@
 /* The outlines among some keys, by the key of each member. In this form they can be merged and copied like values. */
+import { needsMark } from './bare-marks.ts';
 import {
   directoriesOf,
   directoryOutlinedBy,
   formatOutline,
   isObjectListed,
   type Member,
+  marksOf,
   outlineKeyOf,
   parseOutline,
 } from './outline.ts';
@@ -82,14 +84,14 @@ export function copyOuterOutlines(
     const keepsName = newKey.endsWith(`/${path}`) || newKey === key;
     const directory = keepsName ? newKey.slice(0, -path.length) : (directoriesOf(newKey).at(-1) ?? '');
     const name = keepsName ? member.name : newKey.slice(directory.length);
+    const marks = marksOf({ ...member, bare: member.bare && needsMark(name) });
     // An object that is listed only for its position has nothing to take along.
-    if (member.type !== 'object' || (keepsName && isObjectListed(name, path)))
+    if (member.type !== 'object' || marks.bare || (keepsName && isObjectListed(name, path)))
       copy.members.set(newKey, {
         type: member.type,
         name,
         directory,
-        ...(member.strict && { strict: true }),
-        ...(member.blank && { blank: true }),
+        ...marks,
       });
   }
   return copy.toTexts();

@@ -11,7 +11,8 @@
  * An outline may also record the order of a file. Each member, even an object, then has a position, which clients and
  * nodes of 0.7.0 ignore: {"admin":{"name":"admin","type":"string","position":0}}
  * They also ignore `"strict":true`, with which a YAML export tags a number such as `1e-05`, and quotes a time.
- * Those of 0.14.0 ignore `"blank":true`. An unknown type would make the whole outline invalid for them.
+ * Those of 0.14.0 ignore `"blank":true`, and those of 0.15.0 the marks for YAML without quotes, such as `"bare":true`.
+ * An unknown type would make the whole outline invalid for them.
  */
 
 import { isObject, parseJson } from '../../src/wire/json.ts';
@@ -34,6 +35,24 @@ export interface Member {
   readonly strict?: true;
   /** Whether a null was a YAML name without a value. Unlike a written null, that erases no members. */
   readonly blank?: true;
+  /** Whether its name, such as `404` or `on`, had no quotes in YAML. With them, a reader would find it under another type. */
+  readonly bare?: true;
+  /** Whether its JSON value has such names, and none of them had quotes. */
+  readonly bareNames?: true;
+  /** Whether its JSON value has strings such as `1,000`, and none of them had quotes. */
+  readonly bareValues?: true;
+}
+
+const MARKS = ['strict', 'blank', 'bare', 'bareNames', 'bareValues'] as const;
+export type Marks = Pick<Member, (typeof MARKS)[number]>;
+
+/** The marks that are set, in the order in which an outline has them. */
+export function marksOf(fields: { readonly [Name in keyof Marks]?: unknown }): Marks {
+  return Object.fromEntries(MARKS.flatMap(name => (fields[name] === true ? [[name, true]] : [])));
+}
+
+function hasMarks({ strict, blank, bare, bareNames, bareValues }: Marks): boolean {
+  return (strict ?? blank ?? bare ?? bareNames ?? bareValues) !== undefined;
 }
 
 /** The members of an object, by the path at which each is stored below it. */
@@ -89,26 +108,24 @@ export function parseOutline(text: string | null | undefined): Outline | undefin
 
 function memberOf(path: string, entry: unknown): Member | undefined {
   const fields = isObject(entry) ? entry : { name: path, type: entry };
-  const { name, type, position, strict, blank } = fields as Record<string, unknown>;
+  const { name, type, position } = fields as Record<string, unknown>;
   const knownType = MEMBER_TYPES[MEMBER_TYPES.indexOf(type as MemberType)];
   if (path === '' || typeof name !== 'string' || knownType === undefined) return undefined;
   const member =
     typeof position === 'number' ? { name, type: knownType, position } : { name, type: knownType };
   // Spreading is slow, and few members have these marks.
-  if (strict !== true && blank !== true) return member;
-  return { ...member, ...(strict === true && { strict }), ...(blank === true && { blank }) };
+  return hasMarks(fields as Marks) ? { ...member, ...marksOf(fields as Marks) } : member;
 }
 
 /** Equal outlines have the same text, so that importing a file again writes nothing. */
 export function formatOutline(outline: Outline): string {
   const entries = [...outline]
     .sort(([a], [b]) => byCodePoint(a, b))
-    .map(([path, { name, type, position, strict, blank }]) => [
-      path,
-      name === path && (position ?? strict ?? blank) === undefined
-        ? type
-        : { name, type, position, strict, blank },
-    ]);
+    .map(([path, member]) => {
+      const { name, type, position } = member;
+      if (hasMarks(member)) return [path, { name, type, position, ...marksOf(member) }];
+      return [path, name === path && position === undefined ? type : { name, type, position }];
+    });
   return JSON.stringify(Object.fromEntries(entries));
 }
 

@@ -1,4 +1,5 @@
 /* The meaning of unquoted values in YAML and TOML (https://yaml.org/spec/1.2.2/#103-core-schema). */
+import { isBareString } from './bare-strings.ts';
 import { type ConfigNode, Literal, StrictLiteral, unquotedValue } from './tree.ts';
 
 const BOOLEAN = /^(?:True|TRUE|False|FALSE)$/;
@@ -14,11 +15,27 @@ const OTHER_TYPES = [
 ];
 /** The numbers of JSON, TOML and YAML 1.2 that YAML 1.1 takes for strings: its floats need a dot and a signed exponent. */
 const FLOAT_OF_YAML_1_2 = /^[-+]?(?:[\d_]+[eE][-+]?\d+|[\d_]*\.[\d_]*[eE]\d+)$/;
+/** A text that starts like a number, and that YAML's syntax allows without quotes. */
+const NUMBER_LIKE = /^[-+.]*\d(?:[\w.,+-]|[: ](?=[\w+-]))*$/;
 /** Converting a longer integer takes more than linear time, and no configuration has one. */
 const MAX_SCALAR_CHARS = 256;
 
 /** The node for an unquoted value. It keeps its spelling if quotes or JSON's spelling could change its meaning. */
 export function plainScalar(text: string): string | Literal {
+  const node = standardScalar(text);
+  return node === text && mayBeNumber(text) ? new Literal(JSON.stringify(text), text) : node;
+}
+
+/** Whether a text such as `1,000` or `0X1F` is a string in the standard, but may have another type for Ruby or Go. */
+export function isDialectValue(text: string): boolean {
+  return mayBeNumber(text) && standardScalar(text) === text;
+}
+
+function mayBeNumber(text: string): boolean {
+  return text.length <= MAX_SCALAR_CHARS && NUMBER_LIKE.test(text) && !isBareString(text);
+}
+
+function standardScalar(text: string): string | Literal {
   const node = unquotedValue(text);
   if (node instanceof Literal || text.length > MAX_SCALAR_CHARS) return node;
   if (BOOLEAN.test(text)) return new Literal(text.toLowerCase(), text);

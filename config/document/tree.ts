@@ -35,7 +35,10 @@ export class AmbiguousLiteral extends Literal {
 
 /** YAML aliases share nodes, so a tree is never modified once it is built. */
 export type ConfigNode = string | Literal | null | ConfigNode[] | ConfigMap;
-export type ConfigMap = Map<string, ConfigNode>;
+export interface ConfigMap extends Map<string, ConfigNode> {
+  /** The names that have no quotes in YAML, although a reader may then take them for another type, as `404` or `on`. */
+  bareNames?: Set<string>;
+}
 
 /** A document that cannot be stored as keys. The message says why, and what to do. */
 export class DocumentError extends Error {

@@ -8,6 +8,7 @@
  *
  * Nothing here decrypts. A member lists the ciphertexts that it holds, so a reader knows which ones it needs.
  */
+import { markBareName, needsMark } from '../document/bare-marks.ts';
 import { directoryOutlinedBy, isOutline } from '../document/outline.ts';
 import { type ConfigMap, type ConfigNode, type JsonParser, parsePlainJson } from '../document/tree.ts';
 import { findHiders, type Hider } from './reading/hidden-keys.ts';
@@ -190,12 +191,14 @@ export function allMembers(root: Member): Member[] {
 
 /** The tree of a file. If `db` has both a value and members, those are listed under the name `db/`. */
 export function treeOfMembers(
-  { members }: Member,
+  { members, object, base }: Member,
   nodeOf = (value: ConfigNode, _source: StoredValue | undefined): ConfigNode => value,
 ): ConfigMap {
   const tree: ConfigMap = new Map();
   for (const [name, member] of members ?? []) {
     const { value, source } = member;
+    if (needsMark(name) && (base?.node.marks?.bareNames || object?.layer.hasBareName(object.key, name)))
+      markBareName(tree, name);
     if (value !== undefined) tree.set(name, nodeOf(value, source));
     if (member.members !== undefined)
       tree.set(value === undefined ? name : `${name}/`, treeOfMembers(member, nodeOf));

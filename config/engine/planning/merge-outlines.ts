@@ -47,6 +47,8 @@ export interface Change {
   keeps(key: string): boolean;
   /** Whether a replaced outline loses its recorded order if the goal has none. Otherwise that order survives. */
   readonly dropsOrder?: boolean;
+  /** Whether a stored name stays `bare` although the goal lacks that mark, as it does below a layer. */
+  readonly keepsBareNames?: boolean;
 }
 
 export interface ResolvedChange {
@@ -128,6 +130,7 @@ class Resolver {
     this.#removeOrphanedMembers();
     this.#mergeOrders();
     this.#keepStrictMarks();
+    this.#mergeBareMarks();
     return this.#result.toTexts();
   }
 
@@ -170,6 +173,9 @@ class Resolver {
     if (replacesOutline || this.#goal.directories.has(`${key}/`)) return wanted;
     const hasPlainName = current && !isObjectListed(current.name, key.slice(current.directory.length));
     if (hasPlainName && this.#goal.values.has(key)) return wanted ?? current;
+    // An object without an outline is no key of the goal, but its name may need the listing.
+    if (current === undefined && wanted?.bare && wanted.type === 'object' && !this.#result.values.has(key))
+      return wanted;
     const followsGoal = this.#isInGoal(key) ? this.#goal.isExactAt(key) : removes(key);
     return followsGoal ? wanted : current;
   }
@@ -178,7 +184,7 @@ class Resolver {
   #outerMember(key: string): ListedMember | undefined {
     const member = this.#current.members.get(key);
     if (member === undefined || this.#result.values.has(key)) return member;
-    return isObjectListed(member.name, key.slice(member.directory.length))
+    return member.bare || isObjectListed(member.name, key.slice(member.directory.length))
       ? { ...member, type: 'object' }
       : undefined;
   }
@@ -214,6 +220,19 @@ class Resolver {
       const isQuotedTime = current.strict && member.type === 'string' && isTimeOfDay(plainScalar(text ?? ''));
       if (current.type === member.type || isQuotedTime)
         members.set(key, { ...member, type: current.type, ...(current.strict && { strict: true }) });
+    }
+  }
+
+  /** The quotes of a name follow the goal wherever that lists it, even if the rest of its listing is the stored one. */
+  #mergeBareMarks(): void {
+    const { base, keeps, keepsBareNames } = this.#change;
+    const { members } = this.#result;
+    for (const [key, listed] of members) {
+      const wanted = (key.startsWith(base) && !keeps(key) && this.#goal.members.get(key)) || listed;
+      const bare = wanted.bare ?? (keepsBareNames ? this.#current.members.get(key)?.bare : undefined);
+      if (bare === listed.bare) continue;
+      const { bare: _, ...member } = listed;
+      members.set(key, { ...member, ...(bare && { bare }) });
     }
   }
 

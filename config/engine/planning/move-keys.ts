@@ -49,12 +49,15 @@ function outerOutlineWrites({ entries }: Target, goal: MoveGoal, newKeyOf: (key:
   const listed = new OutlineIndex(sources).members;
   // `/app/db/` selects the keys of an object, but not the name under which its parent lists it.
   const [oldRoot, newRoot] = [rootKeyOf(goal.from), rootKeyOf(newKeyOf(goal.from))];
-  const isRenamedObject =
-    listed.get(oldRoot)?.type === 'object' && listed.get(oldRoot)?.position !== undefined;
+  const root = listed.get(oldRoot);
+  const isRenamedObject = root?.type === 'object' && (root.position ?? root.bare) !== undefined;
   const moved = [...listed].filter(([key]) => goal.selects(key));
   if (moved.length === 0 && !isRenamedObject) return [];
   const copies = new OutlineIndex(
-    copyOuterOutlines(sources, key => (goal.selects(key) ? newKeyOf(key) : undefined)),
+    copyOuterOutlines(sources, key => {
+      if (goal.selects(key)) return newKeyOf(key);
+      return key === oldRoot && isRenamedObject && root.bare ? newRoot : undefined;
+    }),
   );
   const index = new OutlineIndex(textsOf([...sources.keys(), ...copies.toTexts().keys()]));
   for (const [key] of moved) index.members.delete(key);
@@ -62,13 +65,12 @@ function outerOutlineWrites({ entries }: Target, goal: MoveGoal, newKeyOf: (key:
   const place = (key: string, member: ListedMember, position = index.members.get(key)?.position) =>
     index.members.set(key, { ...member, ...(position !== undefined && { position }) });
   for (const [key, member] of copies.members) place(key, member);
-  const root = listed.get(oldRoot);
-  if (root?.position !== undefined && (isRenamedObject || goal.selects(oldRoot))) {
+  if (root !== undefined && (isRenamedObject || goal.selects(oldRoot))) {
     const { directory, type, position } = root;
     const name = newRoot.slice(directory.length);
     const isSibling = newRoot.startsWith(directory) && name !== '' && !name.includes('/');
     const arrived = index.members.get(newRoot);
-    if (isSibling && arrived?.position === undefined)
+    if (isSibling && position !== undefined && arrived?.position === undefined)
       place(newRoot, arrived ?? { name, type, directory }, position);
     if (isRenamedObject && !isObjectListed(root.name, oldRoot.slice(directory.length)))
       index.members.delete(oldRoot);

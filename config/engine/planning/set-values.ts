@@ -39,6 +39,7 @@ function compare(target: Target, goal: ValuesGoal, keptSecrets = new Set<string>
     removes: goal.removes ?? (() => false),
     keeps: skips.has,
     dropsOrder: goal.kind === 'rollback',
+    keepsBareNames: goal.kind === 'promote',
   };
   const resolve = (): ResolvedChange => (goal.isVerbatim ? resolveVerbatim(change) : resolveChange(change));
 

@@ -218,6 +218,17 @@ export class TypedLayer {
     return undefined;
   }
 
+  /** Whether any layer marks a name of the object at a key as `bare`. */
+  hasBareName(key: string, name: string): boolean {
+    const directory = key === rootKeyOf(this.prefix) ? this.prefix : `${key}/`;
+    return this.#stack.some(layer => layer.#ownOutlines(this.#keyIn(layer, directory))?.get(name)?.bare);
+  }
+
+  /** Whether the text of a key is a secret. */
+  isSecret(key: string, text: string): boolean {
+    return this.#layer.isSecret?.(key, text) === true;
+  }
+
   /** The names in a directory whose order this layer records. */
   orderOf(directory: string): string[] {
     return recordedOrderOf(this.#ownOutlines(directory)?.values() ?? []);
@@ -255,10 +266,9 @@ export class TypedLayer {
   }
 
   #setText(node: DocumentNode, key: string, text: string | undefined): void {
-    const { isSecret } = this.#layer;
     node.text = text;
-    if (text === undefined || isSecret === undefined || node.isTyped) return;
-    if (isGuessedLiteral(text, node.shape) && isSecret(key, text)) node.type = 'string';
+    if (text === undefined || this.#layer.isSecret === undefined || node.isTyped) return;
+    if (isGuessedLiteral(text, node.shape) && this.isSecret(key, text)) node.type = 'string';
   }
 
   #outlineOf(directory: string): Outline | undefined {

@@ -51,6 +51,14 @@ describe(
       expect(await repo.expectNoWrite(2, 'canary.yaml:1')).to.include('canary.yaml:2');
     });
 
+    slow.it('stay bare, as do names, even if only their quotes change', async () => {
+      for (const text of ['"404": "1,000"\n', '404: 1,000\n', '"404": 1,000\n']) {
+        repo.write({ 'canary.yaml': text });
+        await repo.apply();
+        expect((await cluster.run('render', '/canary/', '--format=yaml')).out).to.equal(text);
+      }
+    });
+
     slow.it('are strings where the schema allows nothing else', async () => {
       const schema = { additionalProperties: { type: 'string' }, properties: { size: {}, db: {} } };
       repo.write({

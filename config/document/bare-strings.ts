@@ -1,0 +1,31 @@
+/*
+ * The texts that are strings in YAML without quotes. Readers disagree on that, whatever version they claim: Ruby takes
+ * `80,443` for a number and `:8080` for a symbol, and Go takes `0X1F` for 31. So this lists what is safe in Ruby's Psych,
+ * Go's yaml.v2 and v3, PyYAML and YAML 1.2. It leaves out little else, since new quotes make `render` run its hook.
+ */
+
+/** In upper case, since Ruby ignores their case. PyYAML refuses a file with a bare `=` or `<<` as a value. */
+const KEYWORD = /^(?:|~|NULL|TRUE|FALSE|Y|N|YES|NO|ON|OFF|[-+]?\.(?:INF|NAN)|E[-+]?\d+|=|<<)$/;
+/** A word or a path. Ruby takes `:word` for a symbol, which is what a file for Ruby means by it. */
+const WORD_START = /^(?:[^-+.:\d]|:[a-z_]|:".*"$)/i;
+/** No number and no time has such a character: `512m`, `10.0.0.0/8`, `./logs`. */
+const OTHER_CHARACTER = /[^\da-fotxz.,:_+\- ]/i;
+const TIME_START = /^-?\d{4}-\d\d?-\d\d?(?:$|[t ]+\d+:\d+:)/i;
+/** What makes a text a string, although it starts like a number, and has only the characters of numbers and times. */
+const NO_NUMBER = [
+  /\..*\./, // 1.2.3, 10.0.0.1:80
+  /^(?![-+]?_*0_*[box]).*(?:[a-dfox]|e$|e.*e)/i, // 7d, 1920x1080, a hash
+  /^0b(?:$|.*[2-9a-f])/i, // 0B, a hash that starts like a binary number
+  /[tz]/i, // 2T
+  /\d-|--/, // 8000-8080, a UUID
+  /:(?::|[6-9]\d|\d{3})/, // 8080:80, 2001:470::1
+  / /, // 80, 443
+];
+
+/** Whether every reader takes a text for a string, provided that the syntax allows it without quotes. */
+export function isBareString(text: string): boolean {
+  if (KEYWORD.test(text.toUpperCase())) return false;
+  if (WORD_START.test(text)) return true;
+  if (text.startsWith(':')) return false;
+  return OTHER_CHARACTER.test(text) || (!TIME_START.test(text) && NO_NUMBER.some(sign => sign.test(text)));
+}
