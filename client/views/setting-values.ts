@@ -78,16 +78,28 @@ function describeIssue({ message, path }: Issue): string {
  * An exact null is valid only for a null default, which takes the type that the document gives. A YAML name without a
  * value is also an empty string, or a section that overrides nothing, for which the value is undefined.
  */
-export function parseStored({ text, node }: StoredValue, defaultValue: unknown): ParseResult {
+export function parseStored({ layer, key, text, node }: StoredValue, defaultValue: unknown): ParseResult {
   const kind = kindOf(defaultValue);
   if (text === undefined && node.isBlank) {
     if (typeof defaultValue === 'string') return { value: '' };
     if (kind === 'object') return { value: undefined };
   }
   if (text === undefined) return kind === 'null' ? { value: null } : { problem: 'is null' };
+  if (
+    kind === 'null' &&
+    (node.type === 'string' || !node.isTyped) &&
+    layer.isSecret(key, text) &&
+    !isDelimitedJson(text)
+  )
+    return { value: text };
   if (node.isExact && kind === 'null') return { value: node.toJSON() };
   const isYamlNumber = node.type === 'yaml' && typeof defaultValue === 'number';
   return parseLikeDefault(isYamlNumber ? String(node.toJSON()) : text, defaultValue);
+}
+
+/** A JSON object, list or quoted string. Any other secret is a password, even if it is `123456` or `null`. */
+function isDelimitedJson(text: string): boolean {
+  return /^\s*[[{"]/.test(text) && parseJson(text) !== undefined;
 }
 
 function parseLikeDefault(text: string, defaultValue: unknown): ParseResult {

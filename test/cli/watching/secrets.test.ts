@@ -203,6 +203,31 @@ describe('secrets in layers', function () {
     expect(JSON.parse(out)).to.include({ limit: 123456 });
   });
 
+  slow.it(
+    'a null default takes a decrypted text as a string, unless it is a JSON object, list or string',
+    async () => {
+      const texts = ['hunter2', '123456', 'null', 'False', '{oops', '{"a":1}', '[1]', '"quoted"'];
+      for (const [index, text] of texts.entries()) await write({ [`/prod/${index}`]: await encrypt(text) });
+      await write({
+        '/prod/plain': '1',
+        '/prod/db/.raftline-outline': '{"port":"number","word":"null"}',
+        '/prod/db/port': await encrypt('1'),
+        '/prod/db/word': await encrypt('null'),
+      });
+      const defaults = { ...texts.map(() => null), plain: null, db: { port: null, word: null } };
+      const settings = reader.settings('/prod/', defaults);
+      await settings.$ready;
+      expect({ ...settings }).to.deep.equal({
+        ...[...texts.slice(0, 5), { a: 1 }, [1], 'quoted'],
+        plain: 1,
+        db: { port: 1, word: 'null' },
+      });
+      expect(warnings).to.deep.equal([]);
+      const { out } = await cluster.run('render', '/prod/', '--format', 'json', '--identity', identity);
+      expect(JSON.parse(out), 'render').to.include({ 3: 'False' });
+    },
+  );
+
   long.it('settings fail over a secret that they fall back to', async () => {
     await write({ '/common/pin': theirs, '/prod/pin': 'not a number' });
     const { message } = await failureOf<ClientError>(reader.settings(LAYERS, { pin: 0 }).$ready);
