@@ -31,6 +31,8 @@ export class Refusal extends ClientError {
   }
 }
 
+const MAX_NAMED_SLIPS = 5;
+
 /** How a user confirms each kind of change that has the verdict `confirm`. */
 const CONFIRMATIONS: { readonly [Kind in ChangeKind]?: string } = {
   set: 'add --yes',
@@ -51,10 +53,10 @@ export function judge(kind: ChangeKind, findings: readonly Finding[], isConfirme
   const having = (...verdicts: Verdict[]) =>
     findings.filter(({ code, keys }) => keys.length > 0 && verdicts.includes(verdictOf(code, kind)));
   const [refused, unconfirmed] = [having('refuse'), isConfirmed ? [] : having('confirm')];
-  const reasons = [
-    ...describeFindings(refused, 'cli'),
-    ...describeFindings(unconfirmed, 'cli').map(text => `${text}; if you mean it, ${CONFIRMATIONS[kind]}`),
-  ];
+  const reasons = describeFindings(refused, 'cli');
+  // --yes overrides all of these, so they are named together.
+  const slips = describeFindings(unconfirmed, 'cli').slice(0, MAX_NAMED_SLIPS).join('. Also, ');
+  if (slips !== '') reasons.push(`${slips}; if you mean it, ${CONFIRMATIONS[kind]}`);
   if (reasons.length > 0) throw new Refusal(reasons, (refused[0] ?? unconfirmed[0])?.keys[0]);
   return having('warn', 'note');
 }

@@ -43,7 +43,9 @@ function rejectedAmong(directories: readonly string[], source: string, rule: str
 describe('the linter', () => {
   slow.it('it rejects a real timer in the code that the simulator runs, and not in the CLI', () => {
     const source = 'setTimeout(() => {}, 1);\n';
-    expect(rejectedAmong([...SIMULATED, 'cli/program'], source, 'noRestrictedGlobals')).to.have.members(SIMULATED);
+    expect(rejectedAmong([...SIMULATED, 'cli/program'], source, 'noRestrictedGlobals')).to.have.members(
+      SIMULATED,
+    );
   });
 
   slow.it('it rejects each write of a value in the CLI that skips the review, except in mirror', () => {

@@ -17,6 +17,7 @@ export const MAX_COMPARED_CHARS = 16 * 1_048_576;
 const OVERHEAD_CHARS_PER_KEY = 256;
 /** A `txn` is cheaper for more keys. But the client treats it as a write: it may wait for a session, or not be retried. */
 const MAX_SINGLE_READS = 32;
+const REJECTIONS = ['DENIED', 'BAD_REQUEST', 'TOO_LARGE', 'UNKNOWN_OP', 'WRONG_STAGE'] as const;
 
 export interface StoredMembers {
   /** The revision at which reading began. */
@@ -172,16 +173,18 @@ export function readEntries(context: ClientContext, keys: readonly string[]): Pr
 
 /** Reads keys that may lie far apart. Leaves out those that are invalid, or that the user may not read. */
 export async function readScattered(context: ClientContext, keys: readonly string[]): Promise<Entry[]> {
-  const ignoreRejection = ignoring('DENIED', 'BAD_REQUEST', 'TOO_LARGE', 'UNKNOWN_OP', 'WRONG_STAGE');
   const getEach = (names: readonly string[]) =>
-    readTogether(names, key => getEntry(context, key).catch(ignoreRejection));
+    readTogether(names, key => getEntry(context, key).catch(ignoring(...REJECTIONS)));
   if (keys.length <= MAX_SINGLE_READS) return getEach(keys);
   const entries: Entry[] = [];
   for (let start = 0; start < keys.length; start += LIMITS.operations) {
     const names = keys.slice(start, start + LIMITS.operations);
     const then = names.map(key => ({ op: 'get', key }) as const);
-    const reply = await context.request('txn', { then }).catch(ignoreRejection);
-    const found = reply && names.map((key, index) => ({ ...(reply.results[index] as unknown as Entry), key }));
+    const reply = await context
+      .request('txn', { then })
+      .catch(ignoring(...REJECTIONS, 'LEADER_LOST', 'LIMIT_REACHED'));
+    const found =
+      reply && names.map((key, index) => ({ ...(reply.results[index] as unknown as Entry), key }));
     entries.push(...(found?.filter(({ value }) => value !== null) ?? (await getEach(names))));
   }
   return entries;

@@ -8,6 +8,7 @@ import { LIMITS } from '../../../src/wire/limits.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
 import { flush, outcomeOf } from '../outcome.ts';
 import { entry, ScriptedContext } from '../scripted-context.ts';
 
@@ -81,53 +82,41 @@ long.describe(
       await flush();
       expect(plans.map(({ state }) => state === 'rejected')).to.deep.equal([true, true, true, false, false]);
     });
+  }),
+);
 
-    async function promote(source: object[], target: object[] = [], options = {}) {
-      const plan = outcomeOf(planPromote(context, '/a/', '/b/', options).then(({ plan }) => plan));
-      await read(source);
-      await read(target);
-      await read([], { key: '/.raftline-outline' });
-      await context.answer('policies', { policies: [], next: null });
-      // The outline around the target, and the value at its path.
-      for (const key of ['/.raftline-outline', '/b']) await read([], { key });
-      return plan;
-    }
+long.describe(
+  'the plan of a promotion',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
 
-    const keys = (count: number, value = 'v') =>
-      Array.from({ length: count }, (_, n) => entry(`/a/${n}`, value));
-
-    it('a promotion reports unmatched patterns and the leased keys that it would have written, and an empty plan sends nothing', async () => {
-      const leased = (key: string) => entry(key, 'v', 1, { lease: 7 });
-      const { value } = await promote(
-        [leased('/a/1'), entry('/a/2', 'v')],
-        [leased('/b/3'), entry('/b/4', 'v')],
-        { exclude: ['2', '4', 'typo'] },
-      );
-      expect(value).to.deep.include({ differences: [], leased: ['1'], unmatchedPatterns: ['typo'] });
-      expect(await value?.apply()).to.deep.equal({ rev: 9 });
+    it('reports unmatched patterns and the leased keys that it would have written, and writes nothing if it is empty', async () => {
+      const client = cluster.client();
+      const { lease } = await client.grant(3_600);
+      for (const key of ['/a/1', '/b/3']) await client.set(key, 'v', { lease });
+      await client.set('/a/2', 'v');
+      const { rev } = await client.set('/b/4', 'v');
+      const plan = await client.planPromote('/a/', '/b/', { exclude: ['2', '4', 'typo'] });
+      expect(plan).to.deep.include({ differences: [], leased: ['1'], unmatchedPatterns: ['typo'] });
+      expect(await plan.apply()).to.deep.equal({ rev });
     });
 
-    it('a plan nests its writes only if they exceed one list of operations', async () => {
-      for (const [count, sizes] of [
-        [LIMITS.operations, undefined],
-        [2 * LIMITS.operations, [LIMITS.operations, LIMITS.operations]],
-      ] as const) {
-        void (await promote(keys(count))).value?.apply();
-        const { fields } = await context.take('txn');
-        const writes = fields.then as { op: string; then: unknown[] }[];
-        expect(writes[0]?.op === 'txn' ? writes.map(({ then }) => then.length) : undefined).to.deep.equal(
-          sizes,
-        );
-        expect(fields).not.to.have.property('large');
-      }
+    it('writes more keys than one list of operations has in one revision', async () => {
+      const client = cluster.client();
+      const paths = Array.from({ length: LIMITS.operations + 1 }, (_, index) => String(index));
+      await Promise.all(paths.map(path => client.set(`/a/${path}`, 'v')));
+      const { rev } = await (await client.planPromote('/a/', '/b/')).apply();
+      const copies = await Promise.all(paths.map(path => client.get(`/b/${path}`)));
+      expect(copies.map(({ mod }) => mod)).to.deep.equal(paths.map(() => rev));
     });
 
-    it('a plan must fit in one line, which may be longer if it has a large value', async () => {
-      expect((await promote(keys(20, 'x'.repeat(LIMITS.line / 20 - 1_000)))).error?.code).to.equal(
-        'TOO_LARGE',
-      );
-      void (await promote([...keys(1, 'x'.repeat(LIMITS.line)), entry('/a/small', 'v')])).value?.apply();
-      await context.take('txn', { large: true });
+    it('must fit in one line, which may be longer if it has a large value', async () => {
+      const client = cluster.client();
+      for (const path of ['1', '2']) await client.set(`/a/${path}`, 'x'.repeat(LIMITS.line / 2 - 1_000));
+      expect(await failureOf(client.planPromote('/a/', '/b/'))).to.include({ code: 'TOO_LARGE' });
+      await client.request('set', { key: '/a/1', value: 'x'.repeat(LIMITS.line), large: true });
+      await (await client.planPromote('/a/', '/b/')).apply();
+      expect((await client.get('/b/2')).value).to.have.length(LIMITS.line / 2 - 1_000);
     });
   }),
 );

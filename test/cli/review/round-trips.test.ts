@@ -1,0 +1,59 @@
+import { expect } from 'chai';
+import { slow } from '../../shared/long.ts';
+import { InProcessProgram } from '../../shared/program.ts';
+import { now, simulated, simulation } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+/** So long that the node's own work does not count. */
+const ROUND_TRIP_MS = 200;
+
+slow.describe(
+  'the round trips of a change without secrets',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    let runs = 0;
+
+    async function durationOf(args: readonly string[]): Promise<number> {
+      runs += 1;
+      const host = simulation().createHost(`far${runs}`);
+      simulation().network.delay(host.name, 'n1', ROUND_TRIP_MS);
+      const start = now();
+      const result = await new InProcessProgram(
+        args,
+        { RAFTLINE_ADDRESS: cluster.address('n1') },
+        host,
+      ).finish();
+      expect(result.status, result.err).to.equal(0);
+      return now() - start;
+    }
+
+    /** On an open connection, where `get` takes one. */
+    async function roundTripsOf(...args: string[]): Promise<number> {
+      const extraMs = (await durationOf(args)) - (await durationOf(['get', '/none', '--default=']));
+      return 1 + Math.round(extraMs / ROUND_TRIP_MS);
+    }
+
+    const fileWith = (pool: number) => cluster.write('a.yaml', `debug: true\ndb: {host: pg, pool: ${pool}}`);
+
+    it('import takes 5, and set 2', async () => {
+      expect({
+        firstImport: await roundTripsOf('import', fileWith(1), '--prefix=/shop/production/'),
+        import: await roundTripsOf('import', fileWith(2), '--prefix=/shop/production/'),
+        set: await roundTripsOf('set', '/shop/production/db/pool', '3'),
+        newKey: await roundTripsOf('set', '/shop/production/db/user', 'app'),
+      }).to.deep.equal({ firstImport: 5, import: 5, set: 2, newKey: 2 });
+    });
+
+    it('apply takes 7, and set 3 in an applied layer', async () => {
+      const layers = '{ /shop/common/: { file: a.yaml }, /shop/production/: { file: a.yaml } }';
+      const manifest = cluster.write('raftline.yaml', `layers: ${layers}`);
+      fileWith(1);
+      await cluster.run('apply', '--file', manifest);
+      fileWith(2);
+      expect({
+        apply: await roundTripsOf('apply', '--file', manifest),
+        set: await roundTripsOf('set', '/shop/production/db/pool', '3'),
+      }).to.deep.equal({ apply: 7, set: 3 });
+    });
+  }),
+);

@@ -1,0 +1,244 @@
+/* The rules of the review that need more than one value: branches, schemas, lists, patterns and masks. */
+import { expect } from 'chai';
+import { createBackend } from '../../../cli/console/backend.ts';
+import type { Client } from '../../../client/client.ts';
+import { long, slow } from '../../shared/long.ts';
+import { simulated } from '../../shared/simulated.ts';
+import { TestCluster } from '../../shared/test-cluster.ts';
+
+const json = JSON.stringify;
+
+slow.describe(
+  'the review',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    let client: Client;
+    beforeEach(() => {
+      client = cluster.client();
+    });
+
+    async function passes(...args: string[]): Promise<string> {
+      const { status, out, err } = await cluster.run(...args);
+      expect(status, `${args.join(' ')}: ${err}`).to.equal(0);
+      return out;
+    }
+
+    async function refuses(reason: string, ...args: string[]): Promise<void> {
+      const { rev } = await client.ping();
+      const { status, err } = await cluster.run(...args);
+      expect(err, args.join(' ')).to.include(reason);
+      expect({ status, rev: (await client.ping()).rev }).to.deep.equal({ status: 2, rev });
+    }
+
+    const importing = (text: string, name = 'a.yaml') => [
+      'import',
+      cluster.write(name, text),
+      '--prefix=/a/',
+    ];
+    const set = (path: string, value: string) => ({ op: 'set', key: `/a/${path}`, value });
+    const storedAt = async (path: string) => (await client.get(`/a/${path}`)).value;
+
+    describe('of single keys', () => {
+      beforeEach(() => passes(...importing('timeout: 30\nhost: pg\nqueues: {mail: 2}\nuser: null')));
+
+      it('judges each branch of a txn with its own removals', async () => {
+        const [rename, removal] = [set('Host', 'x'), { op: 'remove', key: '/a/host' }];
+        const condition = { key: '/a/timeout', value: '30' };
+        await refuses('second spelling', 'txn', json({ if: condition, then: [removal], else: [rename] }));
+        const nested = { op: 'txn', if: condition, then: [removal] };
+        await refuses('second spelling', 'txn', json({ then: [nested, rename] }));
+        await passes('txn', json({ then: [{ ...nested, else: [removal] }, rename] }));
+        await refuses('is a section', 'txn', json({ then: [set('queues', '3')] }));
+        await passes('txn', json({ then: [{ op: 'remove', prefix: '/a/queues/' }, set('queues', '3')] }));
+        expect(JSON.parse(await passes('render', '/a/', '--format=json'))).to.include({
+          queues: 3,
+          Host: 'x',
+        });
+      });
+
+      it('finds one slip among more keys than it reads one by one', async () => {
+        const others = Array.from({ length: 100 }, (_, index) => set(`new${index}/a`, 'x'));
+        await refuses('"/a/timeout" is a number', 'txn', json({ then: [...others, set('timeout', '3O')] }));
+        await passes('txn', json({ then: others }));
+      });
+
+      it('remembers a type over a null or a removal, but not over a confirmed text', async () => {
+        await passes('set', '/a/timeout', 'null');
+        await refuses('add --yes', 'set', '/a/timeout', '30s');
+        await passes('remove', '/a/timeout');
+        await refuses('add --yes', 'set', '/a/timeout', '30s');
+        await passes('set', '/a/timeout', '30s', '--yes');
+        await passes('set', '/a/timeout', '45s');
+      });
+
+      it('lets a value replace a section whose members are removed, as readers do', async () => {
+        await passes('remove', '/a/queues/mail');
+        await passes('set', '/a/queues', '3');
+        expect(JSON.parse(await passes('render', '/a/', '--format=json'))).to.include({ queues: 3 });
+      });
+
+      it('leaves the type of a member to a schema that has one', async () => {
+        await client.setPolicy('/a/', { schema: { properties: { timeout: { minimum: 1 } } } });
+        await refuses('is a number', 'set', '/a/timeout', '30s');
+        await client.setPolicy('/a/', {
+          schema: { properties: { timeout: { type: ['number', 'string'] } } },
+        });
+        await passes('set', '/a/timeout', '30s');
+      });
+
+      it('lets a logger in properties get a parent, although an outline lists it', async () => {
+        await passes(...importing('level.com.shop=1.10', 'a.properties'));
+        expect(await storedAt('level/com/.raftline-outline')).to.include('shop');
+        await passes('set', '/a/level/com', 'DEBUG');
+      });
+    });
+
+    describe('of lists with secrets', () => {
+      beforeEach(() => client.setPolicy('/a/', { sensitive: ['*password'] }));
+      const asProperties = (items: readonly object[]) =>
+        items.flatMap((item, index) =>
+          Object.entries(item).map(([name, text]) => `db[${index}].${name}=${text}`),
+        );
+      const [first, second] = [
+        { host: 'a', port: 1, password: '' },
+        { host: 'a', port: 2, password: '' },
+      ];
+      const filled = [
+        { ...first, password: 'one' },
+        { ...second, password: 'two' },
+      ];
+
+      for (const [format, textOf] of [
+        ['yaml', (db: readonly object[]) => `db: ${json(db)}`],
+        ['properties', (db: readonly object[]) => asProperties(db).join('\n')],
+      ] as const) {
+        const importOf = (...db: object[]) => importing(textOf(db), `a.${format}`);
+        const secrets = async () =>
+          (await passes('export', '/a/', '--format=json', '--reveal')).match(/one|two/g);
+
+        it(`keeps the secrets of items that get names, in ${format}`, async () => {
+          await passes(...importOf(...filled));
+          await passes(...importOf({ name: 'us', ...second }, { name: 'eu', ...first }));
+          expect(await secrets()).to.deep.equal(['two', 'one']);
+        });
+
+        it(`drops the secret of an item, unless a new item has none, in ${format}`, async () => {
+          await passes(...importOf(...filled));
+          await refuses('while a new item has no secret', ...importOf(second, { ...first, host: 'b' }));
+          await passes(...importOf(second, { ...first, host: 'b', password: 'new' }));
+          expect(await secrets()).to.deep.equal(['two']);
+        });
+      }
+
+      for (const [reason, key, value] of [
+        ['a new item has no secret', 'users', json([{ host: 'b' }])],
+        ['a mask', 'password', '(sensitive, not shown'],
+        ['only by case', 'PASSWORD', 'x'],
+      ] as const)
+        long.it(`refuses bulk data before its first batch: ${reason}`, async () => {
+          await client.set('/a/users', json([filled[0]]));
+          const item = (name: string, text: string) => ({ key: name, flags: 0, value: btoa(text) });
+          const padding = Array.from({ length: 20 }, (_, index) => item(`${index}`, 'x'.repeat(900_000)));
+          await refuses(reason, ...importing(json([...padding, item(key, value)]), 'consul.json'));
+        });
+    });
+
+    describe('of patterns', () => {
+      const MISSES = 'only by case or by a dot';
+      beforeEach(async () => {
+        const texts = { 'a/db/host': 'pg', 'a/size': '1', 'a/API_TOKEN': 't0ken', 'b/size': '2' };
+        for (const [path, value] of Object.entries(texts)) await client.set(`/${path}`, value);
+      });
+
+      it('refuses a new pattern that narrowly misses a stored key, and takes one that matches nothing yet', async () => {
+        await refuses(MISSES, 'policy', 'set', '/a/', '--pinned=db.host');
+        await refuses(MISSES, 'policy', 'set', '/a/', '--sensitive=*token');
+        await passes('policy', 'set', '/a/', '--pinned=later,db/host', '--sensitive=*token,*TOKEN,DB.host');
+        await passes('policy', 'set', '/a/', '--sensitive=*token', '--yes');
+        await passes('policy', 'set', '/a/', '--sensitive=*token,other');
+        await passes('set', '/a/API_TOKEN', 'another');
+      });
+
+      it('stops a promotion at a stored pin only if the key that it misses would change', async () => {
+        await client.setPolicy('/a/', { pinned: ['db.host'] });
+        await passes('promote', '/b/', '/a/');
+        await client.set('/b/db/host', 'dev');
+        await refuses(MISSES, 'promote', '/b/', '/a/');
+        await client.set('/a/db.host', 'meant');
+        await passes('promote', '/b/', '/a/');
+      });
+
+      it('refuses an exclusion that narrowly misses a key, but reads db.host as db/host', async () => {
+        const { rev } = await client.set('/b/db/host', 'dev');
+        await refuses(MISSES, 'promote', '/b/', '/a/', '--exclude=DB/host');
+        await refuses(MISSES, 'rollback', '/b/', `--rev=${rev - 1}`, '--exclude=DB/*');
+        await passes('promote', '/b/', '/a/', '--exclude=db.host,later');
+        expect({ host: await storedAt('db/host'), size: await storedAt('size') }).to.deep.equal({
+          host: 'pg',
+          size: '2',
+        });
+      });
+
+      it('needs --yes or none to unpin a stored key', async () => {
+        for (const wayOn of [['--pinned=size', '--yes'], ['--pinned=none']]) {
+          await client.setPolicy('/a/', { pinned: ['db/host', 'unused'] });
+          await passes('policy', 'set', '/a/', '--pinned=db');
+          await refuses('no longer pin "/a/db/host"', 'policy', 'set', '/a/', '--pinned=size');
+          await passes('policy', 'set', '/a/', ...wayOn);
+        }
+      });
+
+      it("the console's dialog names a pattern that misses a key, or matches none", async () => {
+        const reviewOf = (sensitive: string) =>
+          createBackend(() => client).reviewPolicy({
+            prefix: '/a/',
+            etag: '',
+            keepVersions: '',
+            sensitive,
+            schema: '',
+          });
+        expect((await reviewOf('*token')).rejections.join()).to.include(MISSES);
+        expect(await reviewOf('*TOKEN\nlater')).to.deep.include({
+          rejections: [],
+          warnings: ['no stored key matches "later" yet.'],
+        });
+        expect(await reviewOf('!size').catch(String)).to.include('narrow the other patterns');
+      });
+
+      it('refuses a pattern that begins with !, but keeps a stored one', async () => {
+        const NARROW = 'narrow the other patterns';
+        await refuses(NARROW, 'policy', 'set', '/a/', '--sensitive=db/*,!db/host');
+        await refuses(NARROW, 'promote', '/b/', '/a/', '--exclude=!size');
+        cluster.write('a.yaml', 'size: 1');
+        const manifest = cluster.write(
+          'raftline.yaml',
+          "encrypt: ['!size']\nlayers: { /a/: { file: a.yaml } }",
+        );
+        await refuses(NARROW, 'apply', '--check', '--file', manifest);
+        await client.setPolicy('/a/', { pinned: ['!size'] });
+        await client.set('/b/!size', '3');
+        await passes('promote', '/b/', '/a/');
+        expect(await storedAt('!size')).to.equal(null);
+      });
+
+      it('each diff masks what looks like a secret, unless --reveal is given', async () => {
+        const { rev } = await client.set('/b/API_TOKEN', 'n3w');
+        await client.set('/b/API_TOKEN', 'n3wer');
+        for (const args of [
+          ['diff', '/a/', '/b/'],
+          ['promote', '/b/', '/a/', '--dry-run'],
+          ['rollback', '/b/', `--rev=${rev}`, '--dry-run', '--json'],
+          [...importing('API_TOKEN: n3w'), '--dry-run'],
+        ]) {
+          const [masked, revealed] = [await cluster.run(...args), await cluster.run(...args, '--reveal')];
+          expect(masked.out, args[0])
+            .to.include('API_TOKEN')
+            .and.not.match(/n3w|t0ken/);
+          expect(revealed.out, args[0]).to.include('n3w');
+          expect(revealed.err, 'the diff id').to.equal(masked.err);
+        }
+        expect(await passes('export', '/b/', '--format=json')).to.include('n3wer');
+      });
+    });
+  }),
+);
