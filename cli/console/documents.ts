@@ -1,4 +1,5 @@
 import type { Client } from '../../client/client.ts';
+import { KEPT_VALUE } from '../../config/document/sensitive.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { planDocument } from '../documents/document-edit.ts';
 import {
@@ -7,7 +8,6 @@ import {
   describeOmissions,
   readDocument,
 } from '../documents/prefix-document.ts';
-import { KEPT_VALUE } from '../formats/settings.ts';
 import { keyPrefix } from '../options/prefix.ts';
 import { sendRequest } from '../program/command-context.ts';
 import type { DocumentEdit, DocumentName, DocumentView } from './api.ts';

@@ -1,12 +1,14 @@
 /* Turns the edited text of a document into a plan. `edit` and the console share it. */
+
 import type { Client, Violation } from '../../client/client.ts';
 import type { PlanWithFindings } from '../../client/config/change-plan.ts';
 import { loadDocument } from '../../client/tooling/edit/edit.ts';
 import { isEmptyDocument } from '../../config/document/flatten.ts';
+import { KEPT_VALUE } from '../../config/document/sensitive.ts';
 import { isSecretText } from '../../config/engine/secrets.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { excerpt } from '../../src/wire/text.ts';
-import { KEPT_VALUE, parseSettings, rejectKeptValue } from '../formats/settings.ts';
+import { parseSettings, rejectKeptValue } from '../formats/settings.ts';
 import { SettingsError } from '../formats/tree.ts';
 import { policiesOf } from '../review/policies.ts';
 import { writingRulesOf } from '../review/schemas.ts';

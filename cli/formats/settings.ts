@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { type Destination, flatten, mergeMaps } from '../../config/document/flatten.ts';
 import { escapeName, firstSegmentOf } from '../../config/document/member-paths.ts';
+import { KEPT_VALUE } from '../../config/document/sensitive.ts';
 import type { Shape } from '../../config/document/shape.ts';
 import { type ConfigMap, DocumentError, type JsonParser } from '../../config/document/tree.ts';
 import { type Ambiguity, describeAmbiguity } from '../../config/document/unquoted.ts';
@@ -54,8 +55,6 @@ export interface SettingsOptions
 
 /** The maximum size of a configuration file. The parsers need much more memory than the text itself. */
 export const MAX_SETTINGS_CHARS = 1_048_576;
-/** Stands in for a masked value. In any configuration file, it means that the key keeps its value. */
-export const KEPT_VALUE = '(sensitive, not shown)';
 const MAX_NAMED_AMBIGUITIES = 50;
 /** Matches a Windows path such as `"C:\new"` in which the parser has expanded the backslash as an escape. */
 const MANGLED_WINDOWS_PATH = /^[A-Za-z]:[\b\f\n\r\t]\w/;

@@ -1,11 +1,12 @@
 /* Converts the files of layers to keys, and stops wherever that would take a guess. It needs no cluster. */
+
 import { isSecretKey, isToken, resolveTokens, type SecretFault } from '../../client/tooling/apply/tokens.ts';
+import { KEPT_VALUE } from '../../config/document/sensitive.ts';
 import { type ConfigNode, isBlank, Literal } from '../../config/document/tree.ts';
 import { isSwitch } from '../../config/engine/secrets.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
-import { KEPT_VALUE } from '../formats/settings.ts';
 import { writingRulesOf } from '../review/schemas.ts';
 import type { Layer } from './manifest.ts';
 import type { Problems } from './problems.ts';

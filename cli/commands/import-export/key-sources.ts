@@ -2,13 +2,13 @@ import { statSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import type { ConfigurationFile } from '../../../client/tooling/import/import-planner.ts';
 import { hasOutlineName } from '../../../config/document/listing.ts';
+import { KEPT_VALUE } from '../../../config/document/sensitive.ts';
 import { gunzipIfNeeded } from '../../../server/disk/backup-file.ts';
 import { decodeText, textLines } from '../../../src/files/text-stream.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { key as keyField, value as valueField } from '../../../src/wire/fields.ts';
 import { LARGE_LIMITS, LIMITS } from '../../../src/wire/limits.ts';
 import {
-  KEPT_VALUE,
   MAX_SETTINGS_CHARS,
   parseSettings,
   readIfLatin1,

@@ -1,6 +1,7 @@
 import type { Client, Condition } from '../../../client/client.ts';
 import { hasCode } from '../../../client/errors.ts';
 import { loadValue } from '../../../client/tooling/edit/edit.ts';
+import { KEPT_VALUE } from '../../../config/document/sensitive.ts';
 import { isArmoured } from '../../../config/engine/secrets.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../../src/wire/binary-value.ts';
@@ -12,7 +13,6 @@ import {
   parseDocumentFormat,
   readDocument,
 } from '../../documents/prefix-document.ts';
-import { KEPT_VALUE } from '../../formats/settings.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
 import { clientCommand, printConfirmation, printNote } from '../../program/command-context.ts';
 import {
