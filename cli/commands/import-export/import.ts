@@ -104,8 +104,8 @@ x}" is the key db/host. The file is merged into the stored document. docs/refere
 lists and secrets, and docs/reference/cli-conventions.md the accepted syntax.
 
 In a DIRECTORY, each file becomes a key with the file's exact content, including a final newline. The import ignores .git,
-names that start with "..", and files such as .DS_Store. Binary files need --bytes, which reads what raftline export --to
-DIRECTORY --bytes wrote.
+names that start with "..", and files such as .DS_Store. It follows a link to a directory inside DIRECTORY, unless that forms a
+cycle. Binary and UTF-16 files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
 
 The whole input is validated first. If anything is invalid, such as an oversized file or a corrupt line, nothing is written
 and the error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in one revision, or
