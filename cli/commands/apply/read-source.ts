@@ -7,7 +7,7 @@ import { readSmallFile } from '../../../src/files/small-file.ts';
 import type { Manifest } from '../../manifest/manifest.ts';
 import { warn } from '../../manifest/problems.ts';
 import type { ApplyInvocation } from './flags.ts';
-import { blobIdOf, describeGap, GitCheckout, isFailure, runGit } from './git-checkout.ts';
+import { blobIdOf, describeGap, GitCheckout, isFailure, pathInRepository, runGit } from './git-checkout.ts';
 import type { SelectedLayer } from './selection.ts';
 
 export interface GitSource extends RunSource {
@@ -84,11 +84,16 @@ class SourceReader {
     if (!statSync(path).isFile()) return undefined;
     const bytes = readSmallFile(path);
     const blob = blobIdOf(bytes, 'sha1');
-    if (this.checkout === undefined) return { blob };
     const realPath = realpathSync(path);
+    if (this.failure !== undefined) {
+      const root = findRoot(dirname(realPath));
+      return root === undefined ? { blob } : { blob, path: pathInRepository(root, realPath) };
+    }
+    if (this.checkout === undefined) return { blob };
     const checkout = this.#openCheckout(dirname(realPath));
     const found = checkout instanceof GitCheckout ? checkout.findFile(realPath, bytes) : checkout;
-    return isFailure(found) ? { blob, failure: found } : (found ?? { blob, isGenerated: true });
+    if (isFailure(found)) return { blob, path: pathInRepository(found.root, realPath), failure: found };
+    return found ?? { blob, isGenerated: true };
   }
 
   #openCheckout(directory: string): GitCheckout | HistoryGap | undefined {

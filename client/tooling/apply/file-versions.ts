@@ -13,6 +13,7 @@ import {
   type FileChange,
   type HistoryAnswer,
   isTracked,
+  type OwnVersion,
   type RunFile,
   type TrackedFile,
 } from './run-source.ts';
@@ -23,18 +24,13 @@ const OBJECT_ID = /^[\da-f]{40,64}$/;
 const REVERTED_ID_CHARS = 8;
 
 /** A file as it was applied. */
-export interface FileVersion {
+export interface FileVersion extends OwnVersion {
   /** From the root of the file's own repository. */
   readonly path: string;
-  readonly blob: string;
   /** The blob that was applied before this one. */
   readonly before?: string | undefined;
   /** Each blob that had replaced `blob` earlier in the history. Undefined if the run lacked that history. */
   readonly reverted?: readonly string[] | undefined;
-  /** A commit of the file's own repository that has this version. */
-  readonly commit?: string | undefined;
-  /** Set in place of `commit` for an uncommitted edit. See `TrackedFile` in run-source.ts. */
-  readonly editId?: string | undefined;
 }
 
 export type Knowledge = HistoryAnswer | typeof OUTSIDE_GIT;
@@ -84,7 +80,6 @@ function compareVersions(
 
 function searchHistory(file: TrackedFile, applied: FileVersion, appliedDate: number): Knowledge {
   if (file.blob === applied.blob || file.committedBlob === applied.blob) return SEEN;
-  if (applied.editId !== undefined && applied.editId === file.editId) return SEEN;
   let knowledge = applied.commit === undefined ? UNSEEN : file.history.lookUp(applied.commit);
   if (knowledge.is === 'seen') return SEEN;
   for (const path of [file.path, applied.path]) {
@@ -93,7 +88,8 @@ function searchHistory(file: TrackedFile, applied: FileVersion, appliedDate: num
       return SEEN;
     knowledge = gap ?? knowledge;
   }
-  return knowledge;
+  const own = file.history.lookUpOwn(file, applied);
+  return own.is === 'seen' || knowledge.is === 'unseen' ? own : knowledge;
 }
 
 /** Whether the changes lead to `blob`, and return to it after each reverted change that is among them. */
@@ -125,8 +121,9 @@ export function versionOf({ current, applied }: ClassifiedFile): FileVersion | u
   const { blob } = current;
   if (!isTracked(current)) {
     // No history will ever have the blob of a generated file.
-    if (current.isGenerated || applied === undefined) return undefined;
-    return blob === applied.blob ? applied : { path: applied.path, blob, before: applied.blob };
+    const path = current.path ?? applied?.path;
+    if (current.isGenerated || path === undefined) return undefined;
+    return blob === applied?.blob ? applied : { path, blob, before: applied?.blob };
   }
   const { path, editId, history } = current;
   return {
@@ -134,7 +131,7 @@ export function versionOf({ current, applied }: ClassifiedFile): FileVersion | u
     blob,
     before: applied?.blob === blob ? applied.before : applied?.blob,
     reverted: revertedBy(current),
-    ...(editId === undefined ? { commit: history.head.id } : { editId }),
+    ...(editId === undefined ? { commit: history.head.id } : { editId, reflogId: history.reflogId() }),
   };
 }
 

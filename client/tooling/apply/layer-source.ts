@@ -128,7 +128,7 @@ export class LayerSource {
     return this.#recorded.commit !== undefined && !this.#hasSeenCommit && !overwrites;
   }
 
-  /** A run without a checkout keeps the recorded commit too, since the versions of the files are stored with it. */
+  /** A run without a checkout keeps the recorded commit, which still protects the generated files. */
   #keptCommit(): Commit | undefined {
     const { commit } = this.#recorded;
     const { checkout, failure, overwrites } = this.#run;
@@ -141,7 +141,8 @@ export class LayerSource {
     const file = this.#files[role];
     const { current, applied } = file;
     if (drifted.includes(role)) return hasSeenVersion(file) ? versionOf(file) : versionAfterRollback(file);
-    if (!isTracked(current) || this.#relation === 'older') return applied;
+    if (!isTracked(current)) return applied ?? (this.#mayBeOlder() ? undefined : versionOf(file));
+    if (this.#relation === 'older') return applied;
     // An edit that is not seen, but has the same effect, was committed with other comments or formatting.
     const isNewer = hasSeenVersion(file)
       ? hasNewRevert(file)

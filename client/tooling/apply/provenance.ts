@@ -2,8 +2,8 @@
  * The part of a layer's record that says where it came from: the name of the manifest, the git commit, and the version
  * of each file.
  *
- * It has a key of its own, and the files are stored inside the commit. Earlier releases wrote the record without the one
- * or the other, so the files count only while they name the record's version.
+ * It has a key of its own. The files are stored inside the commit, or on their own if git has never told one. Earlier
+ * releases wrote the record without the one or the other, so the files count only while they name the record's version.
  */
 import type { Write } from '../../../config/engine/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
@@ -32,11 +32,12 @@ export function provenanceWritesOf(
   { name, commit, files, encrypt }: Provenance,
   recordVersion: number,
 ): Write[] {
-  const isEmpty = name === undefined && commit === undefined && encrypt === undefined;
+  const isEmpty = (name ?? commit ?? files ?? encrypt) === undefined;
   if (isEmpty && entry.value === null) return [];
+  const versions = { files: files && { recordVersion, ...files } };
   const json = {
     name,
-    commit: commit && { ...commit, files: files && { recordVersion, ...files } },
+    ...(commit === undefined ? versions : { commit: { ...commit, ...versions } }),
     encrypt,
   };
   const after = isEmpty ? undefined : { value: JSON.stringify(json) };
@@ -55,16 +56,8 @@ export function parseProvenance({ value }: Pick<Entry, 'value'>, recordVersion?:
   const json = fieldsOf(parseJson(value ?? ''));
   const name = typeof json.name === 'string' ? json.name : undefined;
   const encrypt = patternsIn(value);
-  const { id, time, isDirty, isOutside, files } = fieldsOf(json.commit);
-  // The id becomes an argument of git.
-  if (!isObjectId(id) || typeof time !== 'string') return { name, encrypt };
-  const commit: Commit = {
-    id,
-    time,
-    ...(isDirty === true && { isDirty }),
-    ...(isOutside === true && { isOutside }),
-  };
-  const versions = fieldsOf(files);
+  const commit = parseCommit(json.commit);
+  const versions = fieldsOf((commit === undefined ? json : fieldsOf(json.commit)).files);
   if (versions.recordVersion !== recordVersion) return { name, commit, encrypt };
   return {
     name,
@@ -72,6 +65,13 @@ export function parseProvenance({ value }: Pick<Entry, 'value'>, recordVersion?:
     encrypt,
     files: mapRoles(role => (isFileVersion(versions[role]) ? versions[role] : undefined)),
   };
+}
+
+function parseCommit(json: unknown): Commit | undefined {
+  const { id, time, isDirty, isOutside } = fieldsOf(json);
+  // The id becomes an argument of git.
+  if (!isObjectId(id) || typeof time !== 'string') return undefined;
+  return { id, time, ...(isDirty === true && { isDirty }), ...(isOutside === true && { isOutside }) };
 }
 
 function fieldsOf(json: unknown): Readonly<Record<string, unknown>> {

@@ -60,6 +60,8 @@ export interface UntrackedFile {
   readonly blob: string;
   /** Set if its repository does not commit the file. A file outside git is usually a copy from some commit instead. */
   readonly isGenerated?: true;
+  /** From the root of its repository. Set if git has failed, for this file or for the whole run. */
+  readonly path?: string;
   /** Set if git failed to say whether it tracks the file. */
   readonly failure?: HistoryGap;
 }
@@ -72,8 +74,23 @@ export function isTracked(file: RunFile | undefined): file is TrackedFile {
 export interface GitHistory {
   readonly head: { readonly id: string };
   lookUp(commit: string): HistoryAnswer;
+  /** Identifies the newest entry in the reflog of this working tree. Undefined if there is none, or git fails. */
+  reflogId(): string | undefined;
+  /** Whether this working tree has had that version of the file, and has gone on from there. */
+  lookUpOwn(file: TrackedFile, version: OwnVersion): HistoryAnswer;
   /** Oldest first. With a `gap`, some or all of the changes are missing. */
   logOf(path: string): { readonly changes: readonly FileChange[]; readonly gap: HistoryGap | undefined };
+}
+
+/** What shows that a version of a file has been in a working tree. */
+export interface OwnVersion {
+  readonly blob: string;
+  /** A commit of the file's own repository that has this version. */
+  readonly commit?: string | undefined;
+  /** Set in place of `commit` for an uncommitted edit. See `TrackedFile`. */
+  readonly editId?: string | undefined;
+  /** For an uncommitted edit, the `reflogId` of its working tree when it was applied. */
+  readonly reflogId?: string | undefined;
 }
 
 /** Only a complete history can show that something is unseen. */

@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, realpathSync, renameSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, realpathSync, renameSync, rmSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { RESERVED_BYTES } from '../../../../client/config/commit.ts';
@@ -336,6 +336,86 @@ describe(
         await repo.expectNoWrite(1, 'make git log work');
       });
 
+      for (const [run, removed] of Object.entries({
+        'a first run': '/',
+        'a first run that changes nothing': RECORD,
+      }))
+        long.it(`is not needed to protect ${run}, if git fails`, async () => {
+          await deploy(2);
+          await cluster.client().remove({ prefix: removed });
+          const { status, err } = await withFailingGit('ls-files', () => repo.run(['apply']));
+          expect(status, err).to.equal(0);
+          git('checkout', 'old');
+          await repo.expectNoWrite(1, `${UNSEEN} a change to app.yaml`);
+          git('checkout', 'main');
+          await deploy(3);
+        });
+
+      long.it('is not needed to protect the last of several runs under a failing git', async () => {
+        await cluster.client().remove({ prefix: '/' });
+        for (const size of [2, 3]) {
+          commit(size);
+          await withFailingGit('ls-files', () => repo.run(['apply', '--overwrite']));
+        }
+        git('checkout', 'HEAD~');
+        await repo.expectNoWrite(1, UNSEEN);
+        git('checkout', 'main');
+        await deploy(4);
+      });
+
+      describe('of a working tree that has applied an uncommitted edit', () => {
+        beforeEach(async () => {
+          // What came before the edit does not matter.
+          git('checkout', '-b', 'work');
+          git('reset', '--hard');
+          writeSize(2);
+          await repo.apply();
+        });
+
+        long.it('may have another edit, after any number of commits', async () => {
+          for (const size of [3, 4]) commit(size);
+          git('commit', '--amend', '-m', 'better');
+          writeSize(5);
+          await repo.apply();
+          await deploy(6);
+        });
+
+        const interruptions: Record<string, string[][]> = {
+          'a stash': [['stash']],
+          'a stash and a new branch': [['stash'], ['checkout', '-b', 'other']],
+          'a stash of that file': [['stash', 'push', '--', 'app.yaml']],
+          'a reset': [['reset', '--hard']],
+          'a checkout': [['checkout', '--force', 'old']],
+        };
+        for (const [interruption, commands] of Object.entries(interruptions))
+          long.it(`may not have another edit after ${interruption}`, async () => {
+            for (const args of commands) git(...args);
+            writeSize(3);
+            if (interruption.includes('stash')) await repo.expectNoWrite(1, 'uncommitted change');
+            commit(3);
+            await repo.expectNoWrite(1, `${UNSEEN} an uncommitted change to app.yaml`);
+          });
+
+        long.it('may not have another edit in a copy of that working tree', async () => {
+          commit(3);
+          const copy = cluster.path('copy');
+          cpSync(repo.path(''), copy, { recursive: true });
+          expect(await cluster.run('apply', '--file', `${copy}/raftline.yaml`)).to.include({ status: 1 });
+          await withFailingGit('--walk-reflogs', () => repo.expectNoWrite(1, '(fatal: injected failure)'));
+          await repo.apply();
+        });
+      });
+
+      long.it('may be amended, but not be left by a reset', async () => {
+        await deploy(2);
+        writeSize(3);
+        git('commit', '--all', '--amend', '-m', 'better');
+        await repo.apply();
+        git('reset', '--hard', 'HEAD~');
+        commit(4);
+        await repo.expectNoWrite(1, MISSING);
+      });
+
       long.it('does not hide an uncommitted edit from the next merge', async () => {
         writeSize(2);
         await repo.apply();
@@ -506,6 +586,14 @@ describe(
           repo.write({ 'module/base.yaml': 'size: 2\n' });
           await repo.expectNoWrite(1, 'module (fatal: injected failure)');
         });
+      });
+
+      long.it('does not hide an old submodule after a first run that could not read it', async () => {
+        await deployFromSubmodule();
+        await cluster.client().remove({ prefix: '/' });
+        await withFailingGit(realpathSync(repo.path('module')), () => repo.apply());
+        git('-C', 'module', 'checkout', 'HEAD~');
+        await repo.expectNoWrite(1, UNSEEN);
       });
 
       long.it('does not hide an old submodule, and does not stop the current one', async () => {

@@ -17,6 +17,7 @@ class Expectation {
   size = 0;
   isRolledBack = false;
   #applied: Knowledge | undefined;
+  #wasAppliedWithFailure = false;
 
   verdictOn(run: Knowledge): 'passes' | 'stops' | 'either' {
     const applied = this.#applied;
@@ -27,6 +28,10 @@ class Expectation {
     // A user may replace their own uncommitted edit by another edit of the same content, whatever they did in between.
     const isOwnEdit = run.editedIn !== undefined && run.editedIn === applied.editedIn;
     if (isOwnEdit && run.file.replaces?.size === applied.file.replaces?.size) return 'passes';
+    // They may also commit that other edit, if they have done nothing but commit since.
+    const continuesEdit = applied.editedIn !== undefined && run.stretch === applied.stretch;
+    if (continuesEdit && run.file.size !== applied.file.replaces?.size)
+      return this.#wasAppliedWithFailure ? 'either' : 'passes';
     // The run may start from an edit with the same size. That undoes nothing, unless its next edit was reverted since.
     const isReverted = (edit: Edit | undefined) =>
       edit?.replaces?.size === this.size && applied.seen.includes(edit);
@@ -38,10 +43,11 @@ class Expectation {
     this.#applied = run;
   }
 
-  onSuccess(run: Knowledge): void {
+  onSuccess(run: Knowledge, hasGitFailed: boolean): void {
     const adoptsRollback = this.isRolledBack && run.seen.includes(this.#applied?.file as Edit);
     if (run.file.size === this.size && !adoptsRollback) return;
     this.#applied = run;
+    this.#wasAppliedWithFailure = hasGitFailed;
     this.size = run.file.size;
     this.isRolledBack = false;
   }
@@ -83,7 +89,7 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
     }
     // Without git, a run that changes nothing cannot show that it is newer than a rollback.
     const isUnrecorded = result.err.includes('cannot record') && result.out.includes('nothing was written');
-    if (result.status === 0 && !isUnrecorded) expected.onSuccess(knowledge);
+    if (result.status === 0 && !isUnrecorded) expected.onSuccess(knowledge, failing !== undefined);
     if (expected.size !== before.size) beforeLastChange = before;
     expect(await client.get('/app/size'), context).to.include({ value: String(expected.size) });
   }

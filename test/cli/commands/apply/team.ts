@@ -17,6 +17,8 @@ export interface Knowledge {
   readonly seen: readonly Edit[];
   /** The working tree in which `file` is not yet committed. */
   readonly editedIn?: string | undefined;
+  /** It stays the same for one working tree as long as that only edits and commits. */
+  readonly stretch?: object;
 }
 
 export type Job = readonly [commit: string, head: Knowledge];
@@ -25,6 +27,7 @@ export class Clone {
   readonly directory: string;
   head: Knowledge;
   uncommitted: Edit[] = [];
+  #stretch = {};
   readonly #git: Git;
 
   constructor(git: Git, directory: string, head: Knowledge) {
@@ -38,6 +41,7 @@ export class Clone {
       file: this.uncommitted.at(-1) ?? this.head.file,
       seen: [...this.head.seen, ...this.uncommitted],
       editedIn: this.uncommitted.length > 0 ? this.directory : undefined,
+      stretch: this.#stretch,
     };
   }
 
@@ -63,6 +67,7 @@ export class Clone {
     this.git('checkout', '--force', '-B', 'work', commit);
     this.head = head;
     this.uncommitted = [];
+    this.#stretch = {};
   }
 
   /** A squash brings only the last edit of a branch, and only if that changes the file. */
