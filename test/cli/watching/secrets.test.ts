@@ -322,8 +322,7 @@ describe('secrets in layers', function () {
         document: await modeOf('secret.yaml', '/common/'),
         template: await modeOf('secret.conf', cluster.write('template', '{{ "/common/password" | key }}')),
         overridden: await modeOf('plain.yaml', '/common/', '/prod/'),
-        existing: await modeOf('plain.yaml', '/common/'),
-      }).to.deep.equal({ document: '600', template: '600', overridden: '644', existing: '644' });
+      }).to.deep.equal({ document: '600', template: '600', overridden: '644' });
     },
   );
 

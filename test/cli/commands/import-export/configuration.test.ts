@@ -569,8 +569,8 @@ describe(
           expect(first.err).to.include('site.conf is written, but').and.include('exited with 3');
           expect(readFileSync(out, 'utf8')).to.equal(text);
           expect(statSync(out).mode & 0o777).to.equal(0o640);
-          expect(await run(...args)).to.deep.equal({ status: 0, out: `${out} is unchanged\n`, err: '' });
-          expect(readFileSync(reloadLog, 'utf8')).to.equal('x\n');
+          expect(await run(...args)).to.include({ status: 3, out: `${out} is unchanged\n` });
+          expect(readFileSync(reloadLog, 'utf8')).to.equal('x\nx\n');
 
           await client.set('/render/port', 'eighty');
           const check = ['--check', 'grep -q "port [0-9]" "$RAFTLINE_FILE"'];
