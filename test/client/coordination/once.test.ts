@@ -188,7 +188,7 @@ describe(
       await client.once('daily', '2027-01-05', () => {});
       const { lease } = await client.get('/once/daily/2027-01-05');
       const { leases } = await client.request('leases', { lease: Number(lease) });
-      expect(leases[0]).to.include({ ttl: 86_400 });
+      expect(leases).to.have.nested.property('[0].ttl', 86_400);
     });
 
     slow.it('keep: Infinity records a run for good, also after an attempt whose record expires', async () => {

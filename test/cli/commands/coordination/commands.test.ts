@@ -63,7 +63,7 @@ describe(
         expect(await runOnce('--once', 'v42', '--keep', '7d')).to.include({ status: 0 });
         const lease = Number(await leaseOf('v42'));
         const { leases } = await cluster.client().request('leases', { lease });
-        expect(leases[0]).to.include({ ttl: 7 * 86_400 });
+        expect(leases).to.have.nested.property('[0].ttl', 7 * 86_400);
         expect(await runOnce('--once', 'v43', '--keep', 'forever')).to.include({ status: 0 });
         expect((await cluster.client().get('/once/migrate/v43')).value).to.match(/^done /);
         expect(await leaseOf('v43')).to.equal(undefined);

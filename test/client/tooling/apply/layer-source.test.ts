@@ -28,6 +28,10 @@ function tracked(
     head: HEAD,
     lookUp: commit => (commits.includes(commit) ? { is: 'seen' } : (gap ?? { is: 'unseen' })),
     logOf: () => ({ changes, gap }),
+    reflogId: () => 'newest',
+    lookUpOwn: (file, { editId }) => ({
+      is: editId !== undefined && editId === file.editId ? 'seen' : 'unseen',
+    }),
   };
   return { path: 'app.yaml', blob, committedBlob: blob, editId: undefined, history };
 }
@@ -162,7 +166,7 @@ describe('a run that changes a layer', () => {
 
   it('records an uncommitted edit without a commit', () => {
     expect(recordedAfter(edited(tracked('a'), 'b'), version('a')))
-      .to.include({ editId: 'mine' })
+      .to.include({ editId: 'mine', reflogId: 'newest' })
       .and.not.have.property('commit');
   });
 
