@@ -4,8 +4,8 @@
  * Go's yaml.v2 and v3, PyYAML and YAML 1.2. It leaves out little else, since new quotes make `render` run its hook.
  */
 
-/** In upper case, since Ruby ignores their case. PyYAML refuses a file with a bare `=` or `<<` as a value. */
-const KEYWORD = /^(?:|~|NULL|TRUE|FALSE|Y|N|YES|NO|ON|OFF|[-+]?\.(?:INF|NAN)|E[-+]?\d+|=|<<)$/;
+/** Ruby ignores their case as Unicode does. PyYAML refuses a file with a bare `=` or `<<` as a value. */
+const KEYWORD = /^(?:|~|null|true|false|y|n|yes|no|on|off|oﬀ|[-+]?\.(?:inf|nan)|e[-+]?\d+|=|<<)$/iu;
 /** A word or a path. Ruby takes `:word` for a symbol, which is what a file for Ruby means by it. */
 const WORD_START = /^(?:[^-+.:\d]|:[a-z_]|:".*"$)/i;
 /** No number and no time has such a character: `512m`, `10.0.0.0/8`, `./logs`. */
@@ -24,7 +24,7 @@ const NO_NUMBER = [
 
 /** Whether every reader takes a text for a string, provided that the syntax allows it without quotes. */
 export function isBareString(text: string): boolean {
-  if (KEYWORD.test(text.toUpperCase())) return false;
+  if (KEYWORD.test(text)) return false;
   if (WORD_START.test(text)) return true;
   if (text.startsWith(':')) return false;
   return OTHER_CHARACTER.test(text) || (!TIME_START.test(text) && NO_NUMBER.some(sign => sign.test(text)));

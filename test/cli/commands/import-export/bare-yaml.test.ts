@@ -122,7 +122,7 @@ describe(
       expect(change?.describe(() => undefined)).to.deep.equal(['404 → "404"', 'on → "on"']);
       expect(await rendered()).to.equal(quoted);
       expect(await p.attempt('a.yaml', '404: a\non: {x: b}', '--compare')).to.include({ status: 0 });
-      await p.output('rollback', '/p/', '--to', String(rev));
+      await p.output('rollback', '/p/', '--rev', String(rev));
       expect(await rendered()).to.equal('404: a\non:\n  x: b\n');
       expect(await p.attempt('a.yaml', quoted, '--compare')).to.include({ status: 1 });
     });

@@ -54,14 +54,15 @@ describe(
       const textWith = (db: string) => `db-name: shop\ndb: {${db}}\ntitle: b\n`;
 
       slow.it('get no outline for other values and new names', async () => {
-        const db = 'host: my, port: 81, since: 2026-01-31, auth: {on: true, roles: [a]}';
+        const db = 'host: my, port: 81, since: 2026-01-31, auth: {basic: true, roles: [a]}';
         expect(await p.edit(textWith(db))).to.include({ status: 0 });
-        expect(await p.stored()).to.include({ 'db/port': '81', 'db/auth/on': 'true', title: 'b' });
+        expect(await p.stored()).to.include({ 'db/port': '81', 'db/auth/basic': 'true', title: 'b' });
         expect(await p.outlined()).to.deep.equal([]);
       });
 
       for (const [need, db, directory] of [
         ['a type', 'host: pg, port: "80"', '/p/db/'],
+        ['a bare name', 'host: pg, port: 80, 404: a', '/p/db/'],
         ['a null', 'host: pg, port: null', '/p/db/'],
         ['an empty object', 'host: pg, tls: {}', '/p/db/tls/'],
         ['a name with a slash', 'host: pg, x.io/team: a', '/p/db/'],
