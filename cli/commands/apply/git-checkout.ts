@@ -1,7 +1,6 @@
 /* Asks git about the working tree and the history of one repository. A failure of git is never taken for an answer. */
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { statSync } from 'node:fs';
 import { relative, sep } from 'node:path';
 import type {
   Checkout,
@@ -14,9 +13,9 @@ import type {
   OwnVersion,
   TrackedFile,
 } from '../../../client/tooling/apply/run-source.ts';
+import { WorkingTree } from './working-tree.ts';
 
 const SHA1_CHARS = 40;
-const LOCAL_ID_CHARS = 12;
 /** Prints the date and the blobs of each commit that changes a file, on all merged branches, oldest first. */
 const LOG_FLAGS = [
   '--format=%ct',
@@ -35,15 +34,6 @@ const LOGGED_CHANGE = /^(\d+)\n+:+(?:\d{6} )+((?:[\da-f]{40,} )+)/gm;
 const TREE_ENTRY = /^\d+ blob ([\da-f]+)/;
 /** `index OLD_BLOB..BLOB`, in the header of a patch. */
 const PATCHED_BLOB = /^index [\da-f]+\.\.([\da-f]+)/m;
-/** Prints the newest entries of a reflog, each as `COMMIT HEAD@{SECONDS ZONE} ACTION: DETAILS`. */
-const REFLOG_FLAGS = [
-  '--walk-reflogs',
-  '--max-count=100',
-  '--format=%H %gd %gs',
-  '--date=raw',
-  '--no-show-signature',
-];
-const COMMIT_ENTRY = /^\w+ [^}]*\} commit(?: \(amend\))?:/;
 /** The exit statuses of a command that exits with 1 if it finds nothing. */
 const MAY_FIND_NOTHING = [0, 1];
 
@@ -59,6 +49,7 @@ export class GitCheckout implements Checkout, GitHistory {
   /** Set in a shallow clone. */
   readonly gap: HistoryGap | undefined;
   readonly #root: string;
+  readonly #workingTree: WorkingTree;
   /** By arguments, since layers share their commits, their manifest and their schema. */
   readonly #results = new Map<string, GitResult>();
 
@@ -80,6 +71,12 @@ export class GitCheckout implements Checkout, GitHistory {
   private constructor(root: string, head: Commit, isShallow: boolean) {
     this.#root = root;
     this.head = head;
+    this.#workingTree = new WorkingTree({
+      root,
+      headId: head.id,
+      query: args => this.#query(args),
+      blobAt: (commit, path) => this.#blobAt(commit, path),
+    });
     this.gap = isShallow ? { is: 'unknown', cause: 'shallow', root } : undefined;
   }
 
@@ -110,66 +107,22 @@ export class GitCheckout implements Checkout, GitHistory {
   }
 
   reflogId(): string | undefined {
-    const reflog = this.#readReflog();
-    const newest = 'cause' in reflog ? undefined : reflog[0];
-    return newest && this.#localIdOf(newest);
+    return this.#workingTree.reflogId();
   }
 
-  lookUpOwn({ path, blob, editId }: TrackedFile, version: OwnVersion): HistoryAnswer {
-    const { commit, reflogId } = version;
-    if (version.editId === undefined)
-      return this.#hasOnlyCommitsSince(entries => entries.findIndex(entry => entry.split(' ')[0] === commit));
-    // The file is back at the base of the edit, so the edit was put aside.
-    if (this.#localIdOf(blob) === version.editId) return { is: 'unseen' };
-    // Equal entries within a second have the same id, so the oldest counts.
-    const answer: HistoryAnswer =
-      editId === version.editId
-        ? { is: 'seen' }
-        : this.#hasOnlyCommitsSince(entries =>
-            entries.findLastIndex(entry => this.#localIdOf(entry) === reflogId),
-          );
-    return answer.is === 'seen' ? this.#unlessStashed(path, version.blob) : answer;
-  }
-
-  /** `findStart` returns the index of an entry of the reflog, or -1. */
-  #hasOnlyCommitsSince(findStart: (entries: readonly string[]) => number): HistoryAnswer {
-    const reflog = this.#readReflog();
-    if ('cause' in reflog) return reflog;
-    const start = findStart(reflog);
-    const isOwn = start >= 0 && reflog.slice(0, start).every(entry => COMMIT_ENTRY.test(entry));
-    return { is: isOwn ? 'seen' : 'unseen' };
-  }
-
-  /** The reflog of `HEAD`, which belongs to the working tree, newest first. Empty if git does not keep it up to date. */
-  #readReflog(): readonly string[] | HistoryGap {
-    const log = this.#query(['log', ...REFLOG_FLAGS, 'HEAD', '--']);
-    if (isFailure(log)) return log;
-    return log.startsWith(this.head.id) ? log.split('\n') : [];
-  }
-
-  /** A stash of single files leaves no entry in the reflog of `HEAD`. */
-  #unlessStashed(path: string, blob: string): HistoryAnswer {
-    const stashes = this.#query(['stash', 'list', '--format=%H', '--no-show-signature']);
-    if (isFailure(stashes)) return stashes;
-    for (const id of stashes.match(/^\w+$/gm) ?? []) {
-      const entry = this.#query(['ls-tree', id, '--', path]);
-      if (isFailure(entry)) return entry;
-      if (TREE_ENTRY.exec(entry)?.[1] === blob) return { is: 'unseen' };
-    }
-    return { is: 'seen' };
+  lookUpOwn(file: TrackedFile, version: OwnVersion): HistoryAnswer {
+    return this.#workingTree.lookUp(file, version);
   }
 
   /** Undefined if `HEAD` lacks the file. */
   findFile(realPath: string, bytes: Buffer): TrackedFile | HistoryGap | undefined {
     const path = pathInRepository(this.#root, realPath);
-    const entry = this.#query(['ls-tree', this.head.id, '--', path]);
-    if (isFailure(entry)) return entry;
-    const committedBlob = TREE_ENTRY.exec(entry)?.[1];
-    if (committedBlob === undefined) return undefined;
+    const committedBlob = this.#blobAt(this.head.id, path);
+    if (typeof committedBlob !== 'string') return committedBlob;
     const rawBlob = blobIdOf(bytes, committedBlob.length === SHA1_CHARS ? 'sha1' : 'sha256');
     const blob = rawBlob === committedBlob ? rawBlob : this.#blobAfterCommit(path);
     if (isFailure(blob)) return blob;
-    const editId = blob === committedBlob ? undefined : this.#localIdOf(committedBlob);
+    const editId = blob === committedBlob ? undefined : this.#workingTree.localIdOf(committedBlob);
     return { path, blob, committedBlob, editId, history: this };
   }
 
@@ -183,10 +136,9 @@ export class GitCheckout implements Checkout, GitHistory {
     return PATCHED_BLOB.exec(patch)?.[1] ?? this.#query(['hash-object', '--', path]);
   }
 
-  /** An id that only this working tree gives to a text. The inode tells apart those with one path on two machines. */
-  #localIdOf(text: string): string {
-    const identity = JSON.stringify([this.#root, statSync(this.#root).ino, text]);
-    return createHash('sha256').update(identity).digest('hex').slice(0, LOCAL_ID_CHARS);
+  #blobAt(commit: string, path: string): GitResult | undefined {
+    const entry = this.#query(['ls-tree', commit, '--', path]);
+    return isFailure(entry) ? entry : TREE_ENTRY.exec(entry)?.[1];
   }
 
   /** Empty if the repository lacks the commit, or the two have no common ancestor. */

@@ -366,13 +366,14 @@ describe(
       describe('of a working tree that has applied an uncommitted edit', () => {
         beforeEach(async () => {
           // What came before the edit does not matter.
-          git('checkout', '-b', 'work');
-          git('reset', '--hard');
+          writeSize(9);
+          git('stash');
           writeSize(2);
           await repo.apply();
         });
 
-        long.it('may have another edit, after any number of commits', async () => {
+        long.it('may have another edit, after new branches and commits', async () => {
+          git('checkout', '-b', 'work');
           for (const size of [3, 4]) commit(size);
           git('commit', '--amend', '-m', 'better');
           writeSize(5);
@@ -380,18 +381,19 @@ describe(
           await deploy(6);
         });
 
-        const interruptions: Record<string, string[][]> = {
-          'a stash': [['stash']],
-          'a stash and a new branch': [['stash'], ['checkout', '-b', 'other']],
-          'a stash of that file': [['stash', 'push', '--', 'app.yaml']],
-          'a reset': [['reset', '--hard']],
-          'a checkout': [['checkout', '--force', 'old']],
+        const interruptions: Record<string, string[]> = {
+          'a stash': ['stash'],
+          'a stash and a new branch': ['stash', 'checkout -b other'],
+          'a stash of that file': ['stash push -- app.yaml'],
+          'a reset': ['reset --hard'],
+          'a commit on a branch that it has left': ['checkout -b fix', 'commit -a -m fix', 'checkout main'],
         };
-        for (const [interruption, commands] of Object.entries(interruptions))
+        for (const [interruption, lines] of Object.entries(interruptions))
           long.it(`may not have another edit after ${interruption}`, async () => {
-            for (const args of commands) git(...args);
+            repo.write({ 'app.yaml': 'size: 2 # touched since\n' });
+            for (const line of lines) git(...line.split(' '));
             writeSize(3);
-            if (interruption.includes('stash')) await repo.expectNoWrite(1, 'uncommitted change');
+            await repo.expectNoWrite(1, 'uncommitted change');
             commit(3);
             await repo.expectNoWrite(1, `${UNSEEN} an uncommitted change to app.yaml`);
           });

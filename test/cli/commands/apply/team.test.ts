@@ -25,13 +25,13 @@ class Expectation {
     // Nobody has put the rollback into the file yet, so the bad value must not return.
     if (this.isRolledBack) return run.file === applied.file ? 'stops' : 'either';
     if (run.seen.includes(applied.file)) return 'passes';
-    // A user may replace their own uncommitted edit by another edit of the same content, whatever they did in between.
-    const isOwnEdit = run.editedIn !== undefined && run.editedIn === applied.editedIn;
-    if (isOwnEdit && run.file.replaces?.size === applied.file.replaces?.size) return 'passes';
-    // They may also commit that other edit, if they have done nothing but commit since.
+    // A user may replace their own uncommitted edit by another, if they have done nothing but commit since.
     const continuesEdit = applied.editedIn !== undefined && run.stretch === applied.stretch;
     if (continuesEdit && run.file.size !== applied.file.replaces?.size)
-      return this.#wasAppliedWithFailure ? 'either' : 'passes';
+      return this.#wasAppliedWithFailure || run.checkouts !== applied.checkouts ? 'either' : 'passes';
+    // A run that could not read the reflog has only recorded its working tree.
+    if (this.#wasAppliedWithFailure && run.editedIn !== undefined && run.editedIn === applied.editedIn)
+      return 'either';
     // The run may start from an edit with the same size. That undoes nothing, unless its next edit was reverted since.
     const isReverted = (edit: Edit | undefined) =>
       edit?.replaces?.size === this.size && applied.seen.includes(edit);

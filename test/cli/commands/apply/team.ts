@@ -17,8 +17,9 @@ export interface Knowledge {
   readonly seen: readonly Edit[];
   /** The working tree in which `file` is not yet committed. */
   readonly editedIn?: string | undefined;
-  /** It stays the same for one working tree as long as that only edits and commits. */
+  /** It stays the same for one working tree until that checks out another history of the file. */
   readonly stretch?: object;
+  readonly checkouts?: number;
 }
 
 export type Job = readonly [commit: string, head: Knowledge];
@@ -28,6 +29,7 @@ export class Clone {
   head: Knowledge;
   uncommitted: Edit[] = [];
   #stretch = {};
+  #checkouts = 0;
   readonly #git: Git;
 
   constructor(git: Git, directory: string, head: Knowledge) {
@@ -42,6 +44,7 @@ export class Clone {
       seen: [...this.head.seen, ...this.uncommitted],
       editedIn: this.uncommitted.length > 0 ? this.directory : undefined,
       stretch: this.#stretch,
+      checkouts: this.#checkouts,
     };
   }
 
@@ -65,9 +68,10 @@ export class Clone {
   checkOut(commit: string, head: Knowledge): void {
     this.git('fetch', 'origin');
     this.git('checkout', '--force', '-B', 'work', commit);
+    if (head !== this.head) this.#stretch = {};
+    this.#checkouts += 1;
     this.head = head;
     this.uncommitted = [];
-    this.#stretch = {};
   }
 
   /** A squash brings only the last edit of a branch, and only if that changes the file. */
