@@ -1,9 +1,10 @@
-/** Their digits can look like a time by chance. A hash has one case, unlike `05Dec2027`. `git describe` puts a g first. */
+/** Their digits can look like a time by chance. */
 const UUID_PATTERN = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/gi;
-const HASH_PATTERN = /^(?!\d+$)(?:g?[\da-f]{7,}|[\dA-F]{7,})$/;
+/** `git describe` puts a g before a hash. Two months are spelt in hexadecimal, as in 05feb2027. */
+const HASH_PATTERN = /^(?!\d*(?:feb|dec)?\d*$)g?[\da-f]{7,}$/i;
 
-/** A year, alone or followed by the digits of its month, week or day, as in 20270105. */
-const YEAR_PATTERN = /^20\d\d(?:[0-5]\d+)?$/;
+/** A year, alone or with the other digits of a date, as in 20270105 or 05012027. */
+const YEAR_PATTERN = /^(?:20\d\d(?:[0-5]\d+)?|(?:[0-3]\d){2}20\d\d)$/;
 /** In seconds, milliseconds, microseconds or nanoseconds. */
 const UNIX_TIME_PATTERN = /^[12]\d{9}(?:\d{3}){0,3}$/;
 

@@ -23,6 +23,24 @@ describe('the id of a run', () => {
     expect(ids.filter(id => !hasTime(id))).to.deep.equal([]);
   });
 
+  it('has a time on every day of a year', () => {
+    const ids = Array.from({ length: 365 }, (_, index) => new Date(Date.UTC(2027, 0, index + 1))).flatMap(
+      date => {
+        const [year, month, day] = date.toISOString().split(/[-T]/);
+        const name = date.toUTCString().slice(8, 11);
+        const named = [name, name.toLowerCase(), name.toUpperCase()].flatMap(text => [
+          [day, text, year],
+          [year, text, day],
+          [text, year],
+        ]);
+        return [[year, month, day], [day, month, year], [month, day, year], ...named].map(parts =>
+          parts.join(''),
+        );
+      },
+    );
+    expect(ids.filter(id => !hasTime(id))).to.deep.equal([]);
+  });
+
   it('has a time if it has a Unix time, in seconds or a smaller unit', () => {
     const ids = ['1799177329', '1799177329000', '1799177329000000000', 'at-1799177329.5', '2199177329'];
     expect(ids.filter(id => !hasTime(id))).to.deep.equal([]);
