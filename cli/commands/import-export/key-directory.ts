@@ -9,6 +9,7 @@ import {
   statSync,
 } from 'node:fs';
 import { dirname, join, sep } from 'node:path';
+import { isArmoured } from '../../../config/engine/secrets.ts';
 import { makeDirectory } from '../../../server/disk/file-system.ts';
 import { decodeTextFile, encodingOf } from '../../../src/files/text-file.ts';
 import { isBinaryKey } from '../../../src/wire/binary-key.ts';
@@ -164,7 +165,7 @@ export function writeKeyDirectory(
     );
   makeDirectory(directory, 0o777);
   const paths = listFilePaths(directory);
-  const hasSecret = (path: string) => secretPaths.has(path) && values.get(path)?.length !== 0;
+  const hasSecret = (path: string) => secretPaths.has(path) && isRevealing(String(values.get(path)));
   rejectPublicFiles(paths.filter(hasSecret).map(path => join(directory, path)));
   const extraFiles = paths.filter(path => !values.has(path));
   if (prune && values.size === 0 && extraFiles.length > 0)
@@ -194,6 +195,10 @@ export function writeKeyDirectory(
   }
   const [removed, left] = prune ? [extraFiles.length, 0] : [0, extraFiles.length];
   return { written, unchanged: values.size - written, removed, left };
+}
+
+function isRevealing(value: string): boolean {
+  return value !== '' && !isArmoured(value);
 }
 
 function rejectPublicFiles(files: readonly string[]): void {

@@ -55,6 +55,16 @@ slow.describe(
         expect((await exportFiles(...identity)).out).to.include('2 files written');
       });
 
+    it('may let everybody read a sensitive value that is empty or encrypted', async () => {
+      const { value: ciphertext } = await cluster.client().get('/app/password');
+      await exportFiles();
+      chmodSync(cluster.path('files/token'), 0o644);
+      for (const value of ['', String(ciphertext)]) {
+        await cluster.client().set('/app/token', value);
+        expect(await exportFiles()).to.include({ status: 0 });
+      }
+    });
+
     it('follows the umask for ciphertext and for other values', async () => {
       await exportFiles();
       const ordinary = statSync(cluster.write('ordinary', '')).mode & 0o777;
