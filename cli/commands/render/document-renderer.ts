@@ -37,7 +37,7 @@ interface DocumentOptions extends RendererOptions {
 interface PreparedFile {
   readonly secrets: readonly Secret[];
   readonly findings: readonly Finding[];
-  readonly isSensitive: boolean;
+  readonly sensitiveKey: string | undefined;
   print(): string;
 }
 
@@ -148,12 +148,12 @@ function prepareFile(
   const { reading, findings: listFindings } = readAs(format, layers);
   const members = allMembers(reading.document());
   const binaryValues = isQuiet ? [] : findBinaryValues(members);
-  const isSensitive = hasSensitiveValue(members, layers, notes);
+  const sensitiveKey = findSensitiveKey(members, layers, notes);
   if (format === 'properties') {
     const { documents, secrets, findings } = readProperties(reading);
     return {
       secrets,
-      isSensitive,
+      sensitiveKey,
       findings: [...findings, ...binaryValues],
       print: () => printProperties(documents),
     };
@@ -170,22 +170,22 @@ function prepareFile(
   if (keys.length > 0 && !isQuiet) findings.push({ code: 'guessed-number', keys });
   return {
     secrets: reading.secrets(),
-    isSensitive,
+    sensitiveKey,
     findings,
     print: () => printTree(tree, format, escapeControls),
   };
 }
 
-function hasSensitiveValue(
+function findSensitiveKey(
   members: readonly Member[],
   layers: readonly Layer[],
   notes: PolicyNotes,
-): boolean {
-  if (notes.sensitive?.length === 0) return false;
+): string | undefined {
+  if (notes.sensitive?.length === 0) return undefined;
   const sources = new Set(members.flatMap(({ source, base }) => source ?? base ?? []));
-  return [...sources].some(({ key, layer, text }) =>
+  return [...sources].find(({ key, layer, text }) =>
     isSensitiveInAnyLayer(layers, notes, key.slice(layer.prefix.length), text),
-  );
+  )?.key;
 }
 
 /** An override is as sensitive as what it overrides. */

@@ -33,25 +33,26 @@ export class OutputMode {
   }
 
   /** Why the existing file must not have this content, if that is so. */
-  findRefusal({ content, decryptedKeys, isSensitive, hasSecretPatterns }: Rendering): Problem | undefined {
+  findRefusal({ content, decryptedKeys, sensitiveKey, hasSecretPatterns }: Rendering): Problem | undefined {
     if (this.#exactMode !== undefined || !isPublicFile(this.#stat())) return undefined;
     const refusal = (reason: string, needsRepair: boolean): Problem => ({
       message: `render: ${quoteIfNeeded(this.#path)} was not changed, because everybody can read it, and ${reason}; run chmod o-r on it, or add --mode 644 to allow that`,
       status: 2,
       needsRepair,
     });
-    if (decryptedKeys.length > 0 || (isSensitive && hasSecretPatterns))
-      return refusal('its content includes a secret', true);
+    const secretKey = decryptedKeys[0] ?? (hasSecretPatterns ? sensitiveKey : undefined);
+    if (secretKey !== undefined)
+      return refusal(`it is made from the secret ${quoteIfNeeded(secretKey)}`, true);
     // The policies may be back at the next attempt, and a file that is current needs none.
-    if (isSensitive && !hasContent(this.#path, content))
+    if (sensitiveKey !== undefined && !hasContent(this.#path, content))
       return refusal('without the policies any value may be a secret', false);
     return undefined;
   }
 
-  choose({ decryptedKeys, isSensitive, hasSecretPatterns }: Rendering): ModeChoice {
+  choose({ decryptedKeys, sensitiveKey, hasSecretPatterns }: Rendering): ModeChoice {
     if (this.#exactMode !== undefined) return { exactMode: this.#exactMode };
     if (this.#stat() !== undefined || process.platform === 'win32') return {};
-    if (isSensitive || decryptedKeys.length > 0) return { isPrivate: true };
+    if (sensitiveKey !== undefined || decryptedKeys.length > 0) return { isPrivate: true };
     // Otherwise its first secret would be refused.
     if (!this.#hasIdentity || !hasSecretPatterns) return {};
     const note = `render: ${quoteIfNeeded(this.#path)} has mode 600, because it may get a secret; if another user must read it, add --mode`;

@@ -11,8 +11,8 @@ export interface Rendering {
   readonly findings: readonly Finding[];
   /** The keys whose plain texts it may contain. */
   readonly decryptedKeys: readonly string[];
-  /** Whether it may contain a sensitive value. */
-  readonly isSensitive: boolean;
+  /** A key whose sensitive value it may contain, if there is any. */
+  readonly sensitiveKey: string | undefined;
   /** Whether a policy has `sensitive` or `encrypt` patterns for what it has read. Undefined if the policies are unknown. */
   readonly hasSecretPatterns: boolean | undefined;
   /** Saves the keys that it was made from to the cache file. */

@@ -140,9 +140,9 @@ export class TemplateRenderer implements Renderer {
       findings: [],
       decryptedKeys,
       // A template that has used a ciphertext has failed above.
-      isSensitive: [...this.#entries].some(
+      sensitiveKey: [...this.#entries].find(
         ({ key, value }) => !isArmoured(value ?? '') && mayBeSensitive({ sensitive }, key, value),
-      ),
+      )?.key,
       hasSecretPatterns: hasSecretPatterns({ sensitive }),
       saveCache: () => saveCache({ ...serviceNotes, sensitive }),
     };

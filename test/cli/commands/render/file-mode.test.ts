@@ -140,7 +140,7 @@ describe(
           const args = await prepare();
           const { status, err } = await render(...args, '--check', `: > ${cluster.path('checked')}`);
           expect({ status, ...output() }).to.deep.equal({ status: 2, mode: '644', text: 'old' });
-          expect(err).to.include('run chmod o-r on it, or add --mode 644');
+          expect(err).to.match(/the secret \/(common\/db|db\/key); run chmod o-r on it, or add --mode 644/);
           expect(readdirSync(cluster.temporaryDirectory).join()).not.to.match(/checked|\.tmp/);
           expect(await render(...args, '--mode=644')).to.include({ status: 0 });
           expect(await render(...args), 'unchanged').to.include({ status: 2 });
