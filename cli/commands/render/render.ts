@@ -57,9 +57,9 @@ only be overwritten in place, such as a single file mounted into a container.
 FILE keeps its mode, owner and group. Only root can keep another user as the owner, and only a member can keep the group; a
 warning says if that may lock out a reader. An ACL is not kept, so set a default ACL on the directory.
 
-Without --mode, a FILE that everybody can read is refused if it would have a decrypted or sensitive value. A new FILE with
-such a value has mode 600. So has one that may get a secret later: there is an identity, and a policy has secret patterns for
-its keys.
+Without --mode, a FILE that everybody can read is refused if it would have a decrypted or sensitive value, or if its template
+reads one. Such a FILE has mode 600 if it is new. So has one that may get a secret later: there is an identity, and a policy
+has secret patterns for its keys.
 
 --check and --then are shell commands. --check gets the path of the new file in RAFTLINE_FILE. That file is hidden, and has
 the directory and extension of FILE. Go's globs match hidden files, so Prometheus may load it before the check rejects it:
