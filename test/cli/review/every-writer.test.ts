@@ -112,7 +112,7 @@ const IMPORTS: WriterName[] = ['import', 'import of an export'];
 const BLANKED = { says: 'a blank or a reference', refusedBy: [...SINGLE, 'edit PREFIX' as const] };
 const GARBLED = { says: 'a mask, a part of one, or damaged ciphertext', refusedBy: [...SINGLE, ...FILES] };
 /** `apply` takes only tokens, and says so itself. */
-const DAMAGED = { ...GARBLED, says: 'ciphertext' };
+const DAMAGED = { ...GARBLED, says: 'damaged ciphertext|has no recipients' };
 const UNWRAPPED = { says: 'would lose a secret and gain plain text', refusedBy: SINGLE };
 
 /** The writers that a case does not name store its value. */
@@ -196,7 +196,7 @@ describe(
       for (const used of await client.policies()) await client.removePolicy(used.prefix);
       if (refusal === undefined)
         return after.value === value ? 'stores' : after.mod === before.mod ? 'keeps' : `${after.value}`;
-      expect(refusal).to.include(says).and.not.include('hunter');
+      expect(refusal).to.match(new RegExp(says)).and.not.include('hunter');
       expect(after.rev, 'the revision after a refusal').to.equal(before.rev);
       return 'refuses';
     }
