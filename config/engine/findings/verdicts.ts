@@ -30,7 +30,7 @@ const VERDICTS: Readonly<Record<Code, Row>> = {
   'secret-blanked': { default: 'off', ...SLIP, edit: 'refuse' },
   'secret-garbled': { default: 'refuse', ...SLIP, ...COPIES, update: 'off' },
   'secret-unwrapped': { default: 'off', ...SLIP },
-  'secret-in-invalid-json': { default: 'off', ...SLIP, edit: 'refuse' },
+  'secret-in-invalid-json': { default: 'off', set: 'confirm', edit: 'refuse', 'edit-key': 'refuse' },
   'secret-exposed': { default: 'off', edit: 'refuse', 'edit-key': 'refuse' },
   'secret-orphaned': { default: 'refuse', export: 'off' },
   'secret-hidden': { default: 'refuse', update: 'off', edit: 'off', apply: 'off', move: 'off' },

@@ -301,6 +301,7 @@ describe(
           const schema = '{\n"properties": {"size": {"maximum": 500, "x-order": 1}}}';
           const creation = await policyEdit('/pol/', { keepVersions: '5', sensitive: 'a, b\n\nc/*', schema });
           expect((await call('reviewPolicy', creation)).warnings).to.deep.equal([
+            'no stored key matches "a", "b" and "c/*" yet.',
             'These keywords have no effect: "x-order" (line 2).',
           ]);
           expect(await policyOf('/pol/')).to.equal(undefined);

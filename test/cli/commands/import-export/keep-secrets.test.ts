@@ -22,7 +22,10 @@ const [MAIN, PARTNER] = [
 ];
 const [A, B] = [{ name: 'a' }, { name: 'b' }];
 
-/** The stored items have the passwords p0, p1 and so on. The last column has those of the file's items. */
+/**
+ * The stored items have the passwords p0, p1 and so on. The last column has those of the file's items. An import that
+ * would drop one while an item has none is refused.
+ */
 const CASES: [string, Item[], Item[], string[]][] = [
   ['an unchanged list keeps its secrets', [WRITER, READER], [WRITER, READER], ['p0', 'p1']],
   ['an unchanged list of equal items keeps its secrets', [A, A], [A, A], ['p0', 'p1']],
@@ -36,6 +39,7 @@ const CASES: [string, Item[], Item[], string[]][] = [
     ['', 'p0'],
   ],
   ['a changed item in a shortened list gets no secret', [WRITER, READER], [{ host: 'pg' }], ['']],
+  ['an item that gets a name keeps its secret', [WRITER, B], [B, { ...A, ...WRITER }], ['p1', 'p0']],
   ['a changed item is matched by its name', [A, B], [{ host: 'x', ...B }, A], ['p1', 'p0']],
   [
     'a changed item without a name is matched by its first string',
@@ -113,16 +117,20 @@ describe(
       for (const [title, before, after, expected] of format === 'yaml' ? [...CASES, ...YAML_CASES] : CASES)
         long.it(`${format}: ${title}`, async () => {
           await importText(format, print(withPasswords(before)));
-          const err = await importText(format, print(withBlanks(after)), '--prune');
+          const file = cluster.write(`app.${format}`, print(withBlanks(after)));
+          const { status, err } = await cluster.run('import', file, '--prefix=/p/', '--quiet', '--prune');
+          const dropped = [...before.keys()].filter(index => !expected.includes(`p${index}`));
+          const [, keys = ''] = /drops? the secrets? (".*"), (?:because|whose)/.exec(err) ?? [];
+          const named = [...keys.matchAll(/"\/p\/db.(\d+)]?\/password"/g)].map(([, index]) => Number(index));
+          expect(named, err).to.have.members(dropped);
+          const isRefused = dropped.length > 0 && expected.includes('');
+          expect(status, err).to.equal(isRefused ? 2 : 0);
+          if (isRefused) return;
           const passwordOf = async (_: Item, index: number) =>
             format === 'yaml'
               ? JSON.parse(`${await stored('db')}`)[index].password
               : stored(`db[${index}]/password`);
           expect(await Promise.all(after.map(passwordOf))).to.deep.equal(expected);
-          const dropped = [...before.keys()].filter(index => !expected.includes(`p${index}`));
-          const [, keys = ''] = /drops the secrets? (".*"), because/.exec(err) ?? [];
-          const named = [...keys.matchAll(/"\/p\/db.(\d+)]?\/password"/g)].map(([, index]) => Number(index));
-          expect(named, err).to.have.members(dropped);
           expect(err).not.to.match(/replaces/);
           expect(err.includes('creates the empty secret'), err).to.equal(expected.includes(''));
           if (dropped.length === 0 && !expected.includes('')) expect(err).to.equal('');
@@ -131,7 +139,6 @@ describe(
     for (const [edit, before, after] of [
       ['changes its first string', [{ url: 'old' }], [{ url: 'new' }]],
       ['changes its name', [A], [B]],
-      ['gets a name', [WRITER], [{ ...A, ...WRITER }]],
       ['changes a member after a shared label', [MAIN, PARTNER], [{ ...MAIN, host: 'moved' }, PARTNER]],
     ] as [string, Item[], Item[]][])
       long.it(`a properties item that ${edit} in place keeps its secret`, async () => {
@@ -193,7 +200,7 @@ describe(
       'a secret that was set before its item goes to the item at its position, with a warning',
       async () => {
         await cluster.client().set('/p/db[0]/password', 'p0');
-        expect(await importText('properties', FORMATS.properties(withBlanks([A])))).to.include(
+        expect(await importText('properties', FORMATS.properties(withBlanks([MAIN])))).to.include(
           'may not be the one that was stored',
         );
         expect(await stored('db[0]/password')).to.equal('p0');
