@@ -5,6 +5,7 @@ import { expect } from 'chai';
 import { createBackend } from '../../../cli/console/backend.ts';
 import type { Client } from '../../../client/client.ts';
 import { planUpdate } from '../../../client/config/promote-and-rollback.ts';
+import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { KEPT_VALUE } from '../../../config/document/sensitive.ts';
 import { CIPHERTEXT } from '../../../sim/generator/secrets.ts';
 import { long, slow } from '../../shared/long.ts';
@@ -173,15 +174,15 @@ const CASES: readonly (readonly [title: string, path: string, value: string, Cas
 describe(
   'the review',
   simulated(() => {
-    let stored: { path: string; value: string }[];
+    const stored: { path: string; value: string }[] = [];
     let prefixes = 0;
 
     before(async () => {
       await cluster.bootstrap({ nodes: 1 });
       client = cluster.client();
       await run('import', cluster.write('first.json', json(DOCUMENT)), '--format=json', '--prefix=/first/');
-      const { entries } = await client.request('range', { key: '/first/', to: '/first0' });
-      stored = entries.map(({ key, value }) => ({ path: key.slice('/first/'.length), value: value ?? '' }));
+      for await (const { key, value } of client.list('/first/', { values: true, ...WITH_OUTLINES }))
+        stored.push({ path: key.slice('/first/'.length), value: value ?? '' });
     });
     after(() => cluster.close());
 

@@ -206,7 +206,7 @@ describe('encrypted values in commands', function () {
         '',
       );
       const exported = file('exported.yaml', await run('export', '/prod/', ...flags, '--identity', key));
-      await edit('s/5432/"5432"/', '/prod/', ...flags);
+      await edit(`'s/5432/"5432"/'`, '/prod/', ...flags);
       expect(await rendered(), 'after an edit').to.deep.equal({ host: 'new', ...secrets, port: '5432' });
       await run('import', exported, '--prefix', '/prod/');
       expect(await rendered(), 'after an import').to.deep.equal({ host: 'new', ...secrets, port: 5432 });
