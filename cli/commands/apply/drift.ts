@@ -24,7 +24,8 @@ const REMEDIES = {
   'other-name':
     'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
   unseen: 'pull or merge those changes, and update any submodules, to keep them',
-  uncommitted: 'commit that edit where it was applied, and pull or merge it, to keep it',
+  uncommitted:
+    'commit that edit where it was applied (pop it first if it is stashed), and pull or merge it, to keep it',
   commit:
     'only commits were compared, since the file is generated, renamed or removed, or its record has no blob id; use a checkout that has that commit',
   'outside-git': 'run apply in a checkout that has that commit, and tracks the manifest',

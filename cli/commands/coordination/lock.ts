@@ -85,6 +85,7 @@ until it is done and exit with 0. If it fails, the next one tries, up to 3 attem
 while COMMAND runs, the RUN is not done, whatever COMMAND exits with. The first ten such stops do not count as attempts.
 
 A RUN whose id has a year or a Unix time is recorded for one day, and could then run again. Any other id requires --keep.
+A migration needs --keep forever, even if its id is a timestamp.
 
   raftline lock report -- ./make-report
   raftline lock report --wait 0 -- ./make-report     only if nobody holds it
