@@ -6,19 +6,25 @@ import {
   CaseTag,
   type Context,
   defaultOperators,
+  evalToken,
   IfTag,
   type Liquid,
   type Operators,
+  Tokenizer,
   toValue,
   toValueSync,
   UnlessTag,
   Value,
 } from 'liquidjs';
-import { listOf, wrapFilter } from './liquid-filters.ts';
+import { listOf } from './liquid-filters.ts';
 
-const DECIMAL = /^[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?$/i;
-const INTEGER = /^-?\d+$/;
-const BOOLEAN = /^(?:true|false)$/i;
+// A value that comes from a file keeps its line end.
+const DECIMAL = /^\s*[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?\s*$/i;
+const INTEGER = /^\s*-?\d+\s*$/;
+const BOOLEAN = /^\s*(?:true|false)\s*$/i;
+
+/** As in `if`, a member that an item lacks is `nil`, and no error. */
+const IS_LENIENT = true;
 
 type Test = (value: unknown) => boolean;
 
@@ -38,7 +44,7 @@ type Operands = readonly [left: unknown, right: unknown];
 
 /** The boolean that a text spells. Any other value is unchanged. */
 function asBoolean(value: unknown): unknown {
-  return typeof value === 'string' && BOOLEAN.test(value) ? value.toLowerCase() === 'true' : value;
+  return typeof value === 'string' && BOOLEAN.test(value) ? /true/i.test(value) : value;
 }
 
 function isTrue(value: unknown): boolean {
@@ -101,19 +107,15 @@ export const OPERATORS: Operators = {
 };
 
 /** Liquid lets an object with these five methods decide what it equals. */
-function comparable(equals: Test): object {
+function comparable(value: unknown): object {
   const isOrdered = () => false;
   return {
-    equals,
+    equals: (other: unknown) => areEqual(value, other),
     gt: isOrdered,
     geq: isOrdered,
     lt: isOrdered,
     leq: isOrdered,
   };
-}
-
-function equalTo(value: unknown): object {
-  return comparable(other => areEqual(value, other));
 }
 
 function convertResult(expression: Value, convert: (result: unknown) => unknown): void {
@@ -141,20 +143,24 @@ export function registerConditions(engine: Liquid): void {
     class extends CaseTag {
       constructor(...parts: ConstructorParameters<typeof CaseTag>) {
         super(...parts);
-        convertResult(this.value, equalTo);
+        convertResult(this.value, comparable);
       }
     },
   );
   for (const [name, select] of Object.entries(SELECTING_FILTERS)) {
-    wrapFilter(engine, name, (filter, [items, property, expected]) =>
-      filter(items, property, expected === undefined ? comparable(isTrue) : equalTo(expected)),
-    );
+    engine.registerFilter(name, function (items: unknown, property: string, expected: unknown) {
+      const token = new Tokenizer(String(property)).readScopeValue();
+      return select(listOf(items), item => {
+        const value = toValueSync(evalToken(token, this.context.spawn(item as object), IS_LENIENT));
+        return expected === undefined ? isTrue(value) : areEqual(value, expected);
+      });
+    });
     engine.registerFilter(`${name}_exp`, function (items: unknown, variable: string, expression: string) {
       const condition = new Value(expression, engine);
       return select(listOf(items), item => {
         this.context.push({ [variable]: item });
         try {
-          return isTrue(toValueSync(condition.value(this.context)));
+          return isTrue(toValueSync(condition.value(this.context, IS_LENIENT)));
         } finally {
           this.context.pop();
         }

@@ -1,5 +1,5 @@
 /* The filters that take numbers. LiquidJS would take any other text for 0, round large integers, and print `Infinity`. */
-import { type Liquid, toValue, toValueSync } from 'liquidjs';
+import { ForTag, type Liquid, toValue, toValueSync } from 'liquidjs';
 import { isNumeric } from './liquid-conditions.ts';
 import { type Filter, listOf, wrapFilter } from './liquid-filters.ts';
 
@@ -63,6 +63,20 @@ export function registerNumberFilters(engine: Liquid): void {
       .sort((a, b) => (a.rank < b.rank ? -1 : Number(a.rank > b.rank)))
       .map(({ item }) => item);
   });
+}
+
+/** Liquid's `for` would run no round for a `limit` that is no number. */
+export class CheckedForTag extends ForTag {
+  constructor(...parts: ConstructorParameters<typeof ForTag>) {
+    super(...parts);
+    const render = this.hash.render.bind(this.hash);
+    this.hash.render = function* (context) {
+      const parameters = yield* render(context);
+      for (const name of ['limit', 'offset'])
+        if (typeof parameters[name] === 'string') parameters[name] = numberOf(parameters[name], name);
+      return parameters;
+    };
+  }
 }
 
 /** The messages do not quote the value, since it may be a secret. */

@@ -6,7 +6,7 @@ import { Context, Drop, defaultOptions, type ForTag, Liquid, type Template, tags
 import { isNumeric, OPERATORS, registerConditions } from './liquid-conditions.ts';
 import { listOf, wrapFilter } from './liquid-filters.ts';
 import { formatJson, parseJson } from './liquid-json.ts';
-import { registerNumberFilters } from './liquid-numbers.ts';
+import { CheckedForTag, registerNumberFilters } from './liquid-numbers.ts';
 
 /** The most items of a range, or characters of a text, that one step of a template may create. */
 const MAX_STEP_SIZE = 20_000_000;
@@ -40,7 +40,8 @@ export function createLiquid(root: string, readFile: (path: string) => string): 
   });
   registerConditions(engine);
   registerNumberFilters(engine);
-  for (const name of ['for', 'tablerow', 'render', 'include'])
+  engine.registerTag('for', withFilterRejection(CheckedForTag));
+  for (const name of ['tablerow', 'render', 'include'])
     engine.registerTag(name, withFilterRejection(tags[name] as TagClass));
   engine.registerFilter('parse_json', (text: unknown) => parseJson(String(text)));
   for (const name of ['json', 'jsonify', 'inspect'])
@@ -126,6 +127,8 @@ class TemplateContext extends Context {
 }
 
 function assertStepSize(size: number): void {
+  if (Number.isNaN(size))
+    throw new Error('a range needs two numbers; remove a unit first, as with | remove: "m"');
   if (size > MAX_STEP_SIZE)
     throw new Error(
       `a range, list or text would have more than ${MAX_STEP_SIZE} items or characters; check its bounds`,

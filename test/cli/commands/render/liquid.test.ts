@@ -27,6 +27,7 @@ describe('a condition in a template', () => {
       '"false"': false,
       '"FALSE"': false,
       '"False"': false,
+      '"false\n"': false,
       '"true"': true,
       '"off"': true,
       '"0"': true,
@@ -109,7 +110,7 @@ describe('a condition in a template', () => {
 
   it('decides each filter that selects items, by a property or by an expression', () => {
     const items = JSON.stringify(
-      ['false', 'False', false, null, 'true', 'off', '', 0, true].map((up, id) => ({ id, up })),
+      ['false', 'False', undefined, null, 'true', 'off', '', 0, true].map((up, id) => ({ id, up })),
     );
     const expected = { where: '4,5,6,7,8', reject: '0,1,2,3', find: '4', has: 'true', find_index: '4' };
     for (const [name, result] of Object.entries(expected))
@@ -186,6 +187,18 @@ describe('a number in a template', () => {
     expect(() => use('N | times: 3 | plus: 1', '9007199254740991')).to.throw('2^53');
   });
 
+  it('is needed for a range, and for the limit and the offset of a loop', () => {
+    const loops = { '(1..data)': '12', '(1..3) limit: data': '12', '(1..3) offset: data': '3' };
+    for (const [loop, result] of Object.entries(loops)) {
+      const template = `{% for i in ${loop} %}{{ i }}{% endfor %}`;
+      expect(renderWith('"2"', template), loop).to.equal(result);
+      expect(() => renderWith('"auto"', template), loop).to.throw(/needs .* number/);
+    }
+    const continued =
+      '{% for i in (1..4) offset: "1" limit: "1" %}{% endfor %}{% for i in (1..4) offset: continue %}{{ i }}{% endfor %}';
+    expect(render(continued)).to.equal('34');
+  });
+
   it('is finite', () => {
     for (const expression of [
       '8 | divided_by: N',
@@ -201,6 +214,7 @@ describe('a number in a template', () => {
     const sorted = (items: unknown[]) => use('N | sort | join', items);
     expect(sorted(['10', 9, '-1.5', '1e2', '+8'])).to.equal('-1.5 +8 9 10 1e2');
     expect(sorted(['9007199254740993', '9007199254740992'])).to.equal('9007199254740992 9007199254740993');
+    expect(sorted(['10 ', ' 9'])).to.equal(' 9 10 ');
     expect(sorted(['9', '10', 'a'])).to.equal('10 9 a');
     const items = [
       { id: 'a' },
@@ -271,8 +285,7 @@ describe('JSON in a template', () => {
       '{{ data.pool.size | default: 10 }} {{ data.disk.size }} {{ data.ports.size }} {{ data.name.size }} {{ data.pool | size }}';
     expect(renderWith(json, template)).to.equal('10 7 2 3 2');
     expectConditions({ 'data.pool.size == nil': true }, json);
-    const select = () => renderWith('[{"a":1,"b":2}]', '{{ data | where: "size", 2 | json }}');
-    expect(select).to.throw('undefined variable: size');
+    expect(renderWith('[{"a":1,"b":2}]', '{{ data | where: "size", 2 | json }}')).to.equal('[]');
   });
 });
 
