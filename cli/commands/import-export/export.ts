@@ -93,7 +93,7 @@ With --format yaml or json, the keys are read at one revision and printed as one
 has the rules for its types and secrets. Importing the document into PREFIX changes no value.
 
 With --to and the PREFIX /app/, the key /app/db becomes the file db, which contains exactly its value. Files that already
-have that content, in any encoding, are left alone. If a key cannot become a file, for example because a directory has the
+have that content are left alone. If a key cannot become a file, for example because a directory has the
 same name, nothing is written, and the error names the key. A binary value is written as its data URL, with a warning. A new
 file with a decrypted or sensitive value has mode 600. If everybody can read such a file, nothing is written.
 

@@ -1,4 +1,5 @@
 import {
+  type BigIntStats,
   lstatSync,
   mkdirSync,
   readdirSync,
@@ -167,6 +168,8 @@ export function writeKeyDirectory(
   const paths = listFilePaths(directory);
   const hasSecret = (path: string) => secretPaths.has(path) && isRevealing(String(values.get(path)));
   rejectPublicFiles(paths.filter(hasSecret).map(path => join(directory, path)));
+  // Before anything is pruned, since a link that is no key may lead to the files of keys.
+  for (const path of paths) if (values.has(path)) existingFileAt(join(directory, path));
   const extraFiles = paths.filter(path => !values.has(path));
   if (prune && values.size === 0 && extraFiles.length > 0)
     throw new UsageError(
@@ -178,11 +181,7 @@ export function writeKeyDirectory(
   for (const [path, value] of values) {
     const file = join(directory, path);
     makeParentDirectories(directory, path);
-    const existing = lstatSync(file, { bigint: true, throwIfNoEntry: false });
-    if (existing !== undefined && !existing.isFile())
-      throw new UsageError(
-        `export: ${quoteIfNeeded(file)} is a directory or a link: remove it, or choose another directory`,
-      );
+    const existing = existingFileAt(file);
     const collidingPath = pathsByInode.get(existing?.ino ?? 0n);
     if (collidingPath !== undefined)
       throw new UsageError(
@@ -195,6 +194,15 @@ export function writeKeyDirectory(
   }
   const [removed, left] = prune ? [extraFiles.length, 0] : [0, extraFiles.length];
   return { written, unchanged: values.size - written, removed, left };
+}
+
+/** Throws a UsageError if something else has the place of a file. */
+function existingFileAt(file: string): BigIntStats | undefined {
+  const stats = lstatSync(file, { bigint: true, throwIfNoEntry: false });
+  if (stats === undefined || stats.isFile()) return stats;
+  throw new UsageError(
+    `export: ${quoteIfNeeded(file)} is a directory or a link: remove it, or choose another directory`,
+  );
 }
 
 function isRevealing(value: string): boolean {

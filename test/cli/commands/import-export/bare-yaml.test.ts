@@ -39,7 +39,7 @@ describe(
 
     it('keeps a number of Ruby or Go bare or quoted, as it was in the file', async () => {
       const text =
-        'a: 1,000\nb: "25,587"\nc: 0X1F\nd: "0XFF"\ne: ":9000"\nf:\n  - 1,000\n  - "80"\n  - g: 0X1F\n';
+        'a: 1,000\nb: "25,587"\nc: 0X1F\nd: "0XFF"\ne: ":9000"\nf:\n  - 1,000\n  - "80"\n  - g: 0X1F\nh:\n  - 0X1F\n';
       await p.import('a.yaml', text);
       expect(await rendered()).to.equal(text);
       expect(await p.rendered()).to.deep.include({

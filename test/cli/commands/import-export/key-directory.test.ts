@@ -107,6 +107,15 @@ describe('a directory of keys', () => {
     ]);
   });
 
+  it('is not pruned if a link has the place of a key', () => {
+    create(
+      { 'app/..data/a': '1', 'app/..data/sub/b': '2' },
+      { 'app/a': '..data/a', 'app/sub': '..data/sub' },
+    );
+    expect(() => exportTo('app', { a: '1', 'sub/b': '2' })).to.throw('link');
+    expect(read('app')).to.deep.equal({ a: '1', 'sub/b': '2' });
+  });
+
   it('has UTF-16 only as bytes', () => {
     const little = Buffer.from('\ufeffgrün', 'utf16le');
     const files = {
