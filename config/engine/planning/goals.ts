@@ -5,8 +5,8 @@ import type { KeyRange } from '../../../src/wire/key-ranges.ts';
 import type { EncryptionPolicy } from '../../document/encrypted.ts';
 import type { PathPatterns } from '../../document/path-patterns.ts';
 import type { JsonParser } from '../../document/tree.ts';
-import type { Finding } from '../findings.ts';
-import type { HiddenKey } from './warnings.ts';
+import type { ReadFinding } from '../reading/warnings.ts';
+import type { HiddenKey, PlanFinding } from './warnings.ts';
 
 export interface PlanPolicy extends EncryptionPolicy {
   readonly sensitive?: readonly string[] | undefined;
@@ -146,7 +146,7 @@ export interface Plan extends Draft {
 export interface Draft {
   /** Outlines come first, so that each batch of a large change is validated with them. Removals come last. */
   readonly writes: readonly Write[];
-  readonly findings: readonly Finding[];
+  readonly findings: readonly (PlanFinding | ReadFinding)[];
   /** The keys that readers will not see. The findings name only the first few. */
   readonly hidden?: readonly HiddenKey[];
   /** The keys of the goal that already have their values, by key. */

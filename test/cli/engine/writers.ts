@@ -111,10 +111,14 @@ const rearrangeList: Writer = async (team, layer) => {
   for (const prefix of [layer, SPRING]) {
     await importUsers(prefix, old);
     const { err } = await importUsers(prefix, next);
-    const kept = prefix === SPRING ? [...staying, ...edited] : staying;
+    const matched = prefix === SPRING ? [...staying, ...edited] : staying;
+    const isRefused = matched.length < old.length && next.length > staying.length;
+    expect(err.includes('while a new item has no secret'), err).to.equal(isRefused);
+    const kept = isRefused ? old : matched;
     expect(passwordsOf((await team.observe(prefix)).document), prefix).to.deep.equal(
       passwordsOf({ users: kept }),
     );
+    if (isRefused) continue;
     expect(err.includes('drops the secret'), err).to.equal(kept.length < old.length);
     expect(err.includes('leaves the secret'), err).to.equal(kept.length > staying.length);
     expect(err).not.to.match(/replaces|recipients/);

@@ -320,7 +320,7 @@ describe(
       for (const [command, problem, resolved] of [
         ['set /canary/a 5', 'canary.yaml:1: /canary/a was set', 'a: 5\nb: {c: 2}'],
         ['set /canary/new 5', 'canary.yaml: /canary/new was set', 'new: "5"\na: 1\nb: {c: 2}'],
-        ['set /canary/b off', 'canary.yaml:2: /canary/b was set', 'a: 1\nb: "off"'],
+        ['set /canary/b off --yes', 'canary.yaml:2: /canary/b was set', 'a: 1\nb: "off"'],
         ['remove /canary/b/c', 'canary.yaml:2: /canary/b/c was removed', 'a: 1'],
         ['remove /canary/ --prefix', 'canary.yaml:1: /canary/a was removed', ''],
       ] as const)
