@@ -23,7 +23,9 @@ export const LIKE_JSON = /^\s*[[{]|"\s*:/;
 /** A blank or a reference takes the place of a secret. */
 export function* blankedSecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
   // In a document, a null has no key.
-  const texts = [...('values' in goal ? goal.values : [])].map(([key, { value }]) => [key, value ?? ''] as const);
+  const texts = [...('values' in goal ? goal.values : [])].map(
+    ([key, { value }]) => [key, value ?? ''] as const,
+  );
   const nulls = nullsOf(new OutlineIndex(texts));
   for (const { key, before, after } of writes) {
     const [old, text] = [before?.plain ?? before?.value ?? '', nulls.has(key) ? 'null' : after?.value];
