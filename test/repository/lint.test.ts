@@ -50,7 +50,9 @@ describe('the linter', () => {
 
   slow.it('it rejects each write of a value in the CLI that skips the review, except in mirror', () => {
     const writes = ["client.set('/a', '1')", 'currentClient().txn({})', "sendRequest(context, 'set', {})"];
-    const source = [...writes, "client.remove('/a')", "names.set('a', 1)", ''].join(';\n');
+    const source = [...writes, "client.remove('/a')", 'client.setPolicy()', "names.set('a', 1)", ''].join(
+      ';\n',
+    );
     const directories = ['cli/console', 'cli/commands/mirror', 'client/views'];
     expect(rejectedAmong(directories, source, 'plugin')).to.deep.equal(writes.map(() => 'cli/console'));
   });
