@@ -73,22 +73,28 @@ describe(
 
     it('the commands of its example print what it shows', () => follow(cluster, reference));
 
-    it('the items in its table keep their secrets, unless nothing matches them', async () => {
+    it('the items in its table keep their secrets, and one that nothing matches is refused', async () => {
       const rows = [...reference.matchAll(/^\| `(\{.*\})` \| `(\{.*\})` \| (.*) \|$/gm)].map(
         ([, stored = '', wanted = '', rule], index) => ({
           stored: { ...parse(stored), password: `secret ${index}` },
           wanted: { ...parse(wanted), password: '' },
-          expected: { ...parse(wanted), password: rule === 'nothing' ? '' : `secret ${index}` },
+          expected: { ...parse(wanted), password: `secret ${index}` },
+          isMatched: rule !== 'nothing',
         }),
       );
       expect(rows).to.have.length(5);
       const client = cluster.client();
       await client.setPolicy('/app/', { sensitive: ['*password'] });
       await client.set('/app/db', JSON.stringify(rows.map(({ stored }) => stored)));
-      cluster.write('values.json', JSON.stringify({ db: rows.map(({ wanted }) => wanted) }));
-      await cluster.run('import', cluster.path('values.json'), '--prefix', '/app/');
+      const importRows = (items: typeof rows) => {
+        const file = cluster.write('values.json', JSON.stringify({ db: items.map(({ wanted }) => wanted) }));
+        return cluster.run('import', file, '--prefix', '/app/');
+      };
+      expect((await importRows(rows)).err).to.include('would drop the secret "/app/db/4/password"');
+      const matched = rows.filter(({ isMatched }) => isMatched);
+      await importRows(matched);
       const { value } = await client.get('/app/db');
-      expect(JSON.parse(value ?? '')).to.deep.equal(rows.map(({ expected }) => expected));
+      expect(JSON.parse(value ?? '')).to.deep.equal(matched.map(({ expected }) => expected));
     });
   }),
 );
