@@ -24,15 +24,20 @@ export function* missedKeys({ goal, policies, stored, writes, base, keyOf }: Cha
     return [...old.keys(), ...next.keys()].filter(member => old.get(member) !== next.get(member));
   });
   yield* missesOf({ prefix: keyOf(base), pinned: goal.exclusion.patterns }, known, known);
-  for (const policy of pinning) yield* missesOf(policy, known, changed);
+  for (const policy of pinning)
+    for (const miss of missesOf(policy, known, changed)) yield { ...miss, pinnedIn: policy.prefix };
 }
 
-function* missesOf(policy: PlanPolicy, known: string[], candidates: string[]): Iterable<PlanFinding> {
+function* missesOf(
+  policy: PlanPolicy,
+  known: string[],
+  candidates: string[],
+): Iterable<PlanFinding & { readonly code: 'pattern-misses' }> {
   const { prefix, base = '', pinned = [] } = policy;
+  // A list may have several spellings of one name.
+  const uncovered = candidates.filter(key => key.startsWith(prefix) && !isPinned([policy], key));
   for (const pattern of pinned) {
-    const keys = candidates.filter(
-      key => key.startsWith(prefix) && missesNarrowly(pattern, base + key.slice(prefix.length)),
-    );
+    const keys = uncovered.filter(key => missesNarrowly(pattern, base + key.slice(prefix.length)));
     const own = [{ ...policy, pinned: [pattern] }];
     if (keys.length > 0 && !known.some(key => isPinned(own, key)))
       yield { code: 'pattern-misses', keys, pattern };

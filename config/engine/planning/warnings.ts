@@ -1,5 +1,6 @@
 /* What `plan` can find. */
 
+import { quoteForShell } from '../../../src/wire/shell.ts';
 import { excerpt } from '../../../src/wire/text.ts';
 import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 import { SECRET_DESCRIBERS, type SecretFinding } from '../secrets/warnings.ts';
@@ -28,7 +29,7 @@ type Facts =
   | { readonly code: 'below-value'; readonly hiddenBy: string }
   | { readonly code: 'new-spelling'; readonly original: string }
   // pattern-rules.ts explains these codes. The `keys` of the last are patterns.
-  | { readonly code: 'pattern-misses'; readonly pattern: string }
+  | { readonly code: 'pattern-misses'; readonly pattern: string; readonly pinnedIn?: string }
   | { readonly code: 'pin-lost' }
   | { readonly code: 'pattern-unmatched' }
   // canary-differences.ts explains these codes.
@@ -40,9 +41,9 @@ export type PlanFinding = (Facts & { readonly keys: readonly string[] }) | Secre
 
 const MAX_HIDING_KEYS = 5;
 const TYPE_ADVICE = {
-  boolean: 'a boolean, and this value would make it a text; write true or false',
-  number: 'a number, and this value would make it a text; write a number such as 30',
-  array: 'a list, and this value would make it a text; write JSON such as ["a","b"]',
+  boolean: 'a boolean, and this value would make it a string; write true or false',
+  number: 'a number, and this value would make it a string; write a number such as 30',
+  array: 'a list, and this value would make it a string; write JSON such as ["a","b"]',
 };
 
 /** One finding for each of the first keys that hide others. */
@@ -79,8 +80,12 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
     `${listKeys(keys)} would be hidden by the value of ${quoteKey(hiddenBy)}; change that value with raftline edit, or remove it first`,
   'new-spelling': ({ keys, original }) =>
     `${listKeys(keys)} would be a second spelling of ${quoteKey(original)}; set that key instead`,
-  'pattern-misses': ({ keys, pattern }) =>
-    `the pattern ${quoteKey(pattern)} misses ${listKeys(keys)} only by case or by a dot; spell the pattern like the key`,
+  'pattern-misses': ({ keys, pattern, pinnedIn }) => {
+    const miss = `${quoteKey(pattern)} misses ${listKeys(keys)} only by case or by a dot`;
+    return pinnedIn === undefined
+      ? `the pattern ${miss}; spell the pattern like the key`
+      : `the pin ${miss}; spell it like the key with raftline policy set ${quoteForShell(pinnedIn)} --pinned`;
+  },
   'pin-lost': ({ keys }) =>
     `the new list replaces the old one, and would no longer pin ${listKeys(keys)}; repeat the patterns that stay`,
   'pattern-unmatched': ({ keys }) => `no stored key matches ${listKeys(keys)} yet`,
