@@ -38,7 +38,7 @@ const CONFIRMATIONS: { readonly [Kind in ChangeKind]?: string } = {
   set: 'add --yes',
   'edit-key': 'use raftline set --yes',
   policy: 'add --yes',
-  'edit-policy': 'use raftline policy set --yes',
+  'edit-policy': 'use raftline policy set with --yes, or with none for an empty list',
 };
 
 /** Throws a `Refusal` if a rule forbids the change. */

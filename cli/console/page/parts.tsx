@@ -45,7 +45,7 @@ export function Remarks({ tone, heading, remarks }: RemarksProps) {
 }
 
 export function Rejections({ reasons }: { reasons: readonly string[] }) {
-  return <Remarks tone="error" heading="The cluster would reject this change." remarks={reasons} />;
+  return <Remarks tone="error" heading="This change cannot be saved." remarks={reasons} />;
 }
 
 /** Like `KeyName`, but in a sentence, where the empty prefix needs words. */

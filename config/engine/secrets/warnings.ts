@@ -97,7 +97,7 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
   'no-recipients': ({ keys, prefix, isCopy }) =>
     `the manifest of ${quoteKey(prefix)} encrypts ${listKeys(keys)}, but that layer has no recipients, and would store plain text; ${isCopy ? 'leave such keys out with --exclude' : 'use a layer that has recipients'}, or give this layer recipients and run raftline apply`,
   'near-miss': ({ keys, pattern }) =>
-    `${listKeys(keys)} would be stored as plain text, since the pattern ${quoteKey(pattern)} misses ${keys.length === 1 ? 'it' : 'them'} only by case or by a dot; spell the key like the pattern, or add a matching pattern with raftline policy set`,
+    `${listKeys(keys)} would not be protected as a secret, since the pattern ${quoteKey(pattern)} misses ${keys.length === 1 ? 'it' : 'them'} only by case or by a dot; spell the key like the pattern, or add a matching pattern with raftline policy set`,
   'plain-secret': ({ keys, prefix }) =>
     `${listKeys(keys)} ${keys.length === 1 ? 'looks like a secret, but is' : 'look like secrets, but are'} stored as plain text; run raftline policy set ${quoteForShell(prefix)} --encrypt with the current patterns and a matching one, and then set a new value`,
   'plain-source': ({ keys, prefix }) =>

@@ -23,7 +23,7 @@ describe(
       cluster.run('import', cluster.write(name, text), '--prefix=/p/');
 
     async function expectRefusal({ status, err }: { status: unknown; err: string }, key: string) {
-      expect(err).to.include(`"${key}" would be stored as plain text`).and.not.include('hunter2');
+      expect(err).to.include(`"${key}" would not be protected`).and.not.include('hunter2');
       expect({ status, rev: (await cluster.client().ping()).rev }).to.deep.equal({ status: 2, rev });
     }
 
