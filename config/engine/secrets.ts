@@ -44,8 +44,8 @@ const CREDENTIAL_NAME =
 /** Names such as `existingSecret` and `imagePullSecret` refer to a secret that is stored elsewhere. */
 const REFERENCE_NAME = /existing|(?:pull|tls|certs?|certificates?|ca|custom|external)secret$/;
 const SWITCH = /^(?:true|false|yes|no|on|off)$/i;
-/** A reference such as `${PASSWORD}` or `{{ .Values.password }}`. */
-const REFERENCE = /^(?:\$\{.*\}|\{\{.*\}\})$/;
+/** A reference such as `${PASSWORD}`, `{{ .Values.password }}` or `$DB_PASSWORD`. `$ecret` is a password. */
+const REFERENCE = /^(?:\$\{.*\}|\{\{.*\}\}|\$[A-Z]+(?:_[A-Z\d]+)+)$/;
 const CREDENTIAL_TEXT =
   /-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----|AGE-SECRET-KEY-|:\/\/[^\s/:@]{0,200}:[^\s/@${]{1,200}@/;
 
