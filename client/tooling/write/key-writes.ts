@@ -47,11 +47,13 @@ export async function reviewRequest(
   const edited = entries.get(request.key as string);
   if (edited !== undefined && plain !== undefined) entries.set(request.key as string, { ...edited, plain });
   const target = { base: '', entries, policies };
+  // `set KEY ""` is a way to delete a secret. An emptied editor, or an unset variable in a txn, may be an accident.
+  const namedRemovals = new Set(kind === 'set' && request.value === '' ? [request.key as string] : []);
 
   async function reviewBranch(steps: unknown): Promise<Finding[]> {
     const findings: Finding[][] = [];
     for (const outcome of outcomesOf(steps)) {
-      const goal = goalOf(kind, outcome);
+      const goal = { ...goalOf(kind, outcome), namedRemovals };
       const doubts = policies.some(({ hasSchema, schema }) => hasSchema ?? schema)
         ? plan(target, goal).findings
         : [];
@@ -117,14 +119,7 @@ function goalOf(kind: KeysGoal['kind'], steps: readonly Fields[]): KeysGoal {
     removals.push(removes);
     for (const key of values.keys()) if (removes(key)) values.delete(key);
   }
-  // `set KEY ""` is a way to delete a secret, but an emptied editor may be an accident.
-  const emptied = kind === 'set' ? [...values.keys()].filter(key => values.get(key)?.value === '') : [];
-  return {
-    kind,
-    values,
-    removes: key => removals.some(removes => removes(key)),
-    namedRemovals: new Set(emptied),
-  };
+  return { kind, values, removes: key => removals.some(removes => removes(key)) };
 }
 
 function removalOf({ key: start, to, prefix }: Fields): (key: string) => boolean {

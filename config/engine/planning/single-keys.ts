@@ -9,7 +9,7 @@ import { plainScalar } from '../../document/plain-scalar.ts';
 import { policiesNear } from '../../document/policy-index.ts';
 import { startsWithToken } from '../../document/token.ts';
 import type { Finding } from '../findings.ts';
-import { isArmoured, isSwitch } from '../secrets.ts';
+import { isArmoured, isSwitch, looksSecret, secretsOf } from '../secrets.ts';
 import type { Draft, KeysGoal, Target } from './goals.ts';
 
 /** The keys that a target needs for these writes. Call it again with what they hold, since an outline may name more. */
@@ -34,8 +34,10 @@ export function planKeys({ entries, policies }: Target, goal: KeysGoal): Draft {
   const result = new Surroundings([...[...entries].filter(([key]) => !goal.removes?.(key)), ...goal.values]);
   const findings: Finding[] = [];
   for (const { key, before } of writes.filter(write => result.values.has(write.key))) {
-    const was = result.typeLostBy(key, before?.value);
-    if (was !== undefined && !goal.typedBySchema?.has(key))
+    const was = result.typeLostBy(key, before?.plain ?? before?.value);
+    const deletesSecret =
+      goal.namedRemovals?.has(key) && [...secretsOf(policies, key, before?.value)].length > 0;
+    if (was !== undefined && !goal.typedBySchema?.has(key) && !deletesSecret)
       findings.push({ code: 'retyped', keys: [key], was });
     const original = result.otherSpellingOf(key);
     if (before !== undefined) {
@@ -86,9 +88,12 @@ class Surroundings extends OutlineIndex {
     if (typeOf(text, listed) !== 'string') return undefined;
     // An outline has one type for all that only YAML can spell, such as `True` and `0x1F`.
     const was = listed === 'yaml' ? typeOf(stored ?? '', listed) : listed;
+    if (was !== 'boolean' && was !== 'number' && was !== 'array') return undefined;
+    if (typeof stored !== 'string') return was;
+    // Ciphertext does not show its type. A password that a file had as digits may have become a word long ago.
+    if (isArmoured(stored)) return looksSecret({ key, text }) ? undefined : was;
     // Readers take `off` for a boolean. Any other text, such as `30s` after an emergency, has no type left to lose.
-    const isText = typeof stored === 'string' && typeOf(stored, listed) === 'string' && !isSwitch(stored);
-    return !isText && (was === 'boolean' || was === 'number' || was === 'array') ? was : undefined;
+    return typeOf(stored, listed) === 'string' && !isSwitch(stored) ? undefined : was;
   }
 
   /** The listed members that are spelled like a key, and the sections that are spelled like a start of it. */
@@ -107,7 +112,9 @@ class Surroundings extends OutlineIndex {
         section => section + key.slice(parent.length),
       ),
     );
-    const stored = others.find(other => other !== key && this.values.has(other));
+    const isStored = (other: string) =>
+      this.values.has(other) || (this.isSection(other) && hasOutline(other));
+    const stored = others.find(other => other !== key && isStored(other));
     return stored ?? (this.members.has(key) ? undefined : inSections.at(-1));
   }
 

@@ -1,8 +1,8 @@
 /* A secret is replaced only by a secret. These rules count secrets and ignore their positions, since list items move. */
 
-import type { ValuePart } from '../../document/encrypted.ts';
+import { isCiphertext, type ValuePart } from '../../document/encrypted.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
-import { isSensitive } from '../../document/sensitive.ts';
+import { isSensitive, KEPT_VALUE } from '../../document/sensitive.ts';
 import type { Change, PlanPolicy } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
 import {
@@ -11,7 +11,9 @@ import {
   isGarbled,
   isSecret,
   isStandIn,
+  type Leaf,
   leavesOf,
+  markedLeavesOf,
   mayBeGarbled,
   mayHoldCiphertext,
   secretsOf,
@@ -49,23 +51,38 @@ export function* garbledSecrets({ goal, policies, writes }: Change): Iterable<Se
     const hasSecret =
       mayHoldCiphertext(before?.value) || isSensitive(policies, key, before?.value, after?.value);
     if (!hasSecret && goal.kind !== 'edit') continue;
-    const garbledIn = (value?: string | null) => leavesOf(key, value, ({ text }) => isGarbled(text));
+    const garbledIn = (value?: string | null) =>
+      leavesOf(key, value, ({ text }) => (hasSecret ? isGarbled(text) : text.includes(KEPT_VALUE)));
     const garbled = garbledIn(after?.value);
     if (garbled.length > garbledIn(before?.plain ?? before?.value).length)
       yield { code: 'secret-garbled', keys: garbled.map(leaf => leaf.key) };
   }
 }
 
-/** A JSON value loses a secret and gains a plain member, as with a misspelt name or a bare password. */
+/**
+ * A JSON value loses a secret and gains a plain member, as with a misspelt name or a bare password. Encryption and masks
+ * are counted apart, since a member that is only masked is stored as plain text.
+ */
 export function* unwrappedSecrets({ policies, writes }: Change): Iterable<SecretFinding> {
+  const protections = [
+    (leaf: Leaf) => leaf.isEncrypted || isCiphertext(leaf.text),
+    (leaf: Leaf) => isSecret(policies, leaf),
+  ];
   for (const { key, before, after } of writes) {
-    const [old, text] = [before?.plain ?? before?.value ?? '', after?.value ?? ''];
-    if (!isContainer(old)) continue;
-    if (realSecretsOf(policies, key, text).length >= realSecretsOf(policies, key, old).length) continue;
-    const places = new Set(leavesOf(key, old).map(placeOf));
-    const isGained = (leaf: ValuePart) =>
-      !places.has(placeOf(leaf)) && !isBlankText(leaf.text) && !isSecret(policies, leaf);
-    if (leavesOf(key, text, isGained).length > 0) yield { code: 'secret-unwrapped', keys: [key] };
+    const stored = before?.plain ?? before?.value ?? '';
+    if (!isContainer(stored) || realSecretsOf(policies, key, stored).length === 0) continue;
+    const [old, next] = [
+      [...markedLeavesOf(policies, key, stored)],
+      [...markedLeavesOf(policies, key, after?.value)],
+    ];
+    const places = new Set(old.map(placeOf));
+    const gained = next.filter(leaf => !places.has(placeOf(leaf)) && !isBlankText(leaf.text));
+    const isUnwrapped = protections.some(isProtected => {
+      const countOf = (leaves: Leaf[]) =>
+        leaves.filter(leaf => isProtected(leaf) && !isStandIn(leaf.text)).length;
+      return countOf(next) < countOf(old) && !gained.every(isProtected);
+    });
+    if (isUnwrapped) yield { code: 'secret-unwrapped', keys: [key] };
   }
 }
 

@@ -135,9 +135,10 @@ const CASES: readonly (readonly [title: string, path: string, value: string, Cas
   ['a section in another case', 'DB/pool', '5', { says: '/db/pool"; set that key', refusedBy: SINGLE }],
   ['other separators', 'logging.level.com.foo', 'x', { says: '/level/com.foo"; set', refusedBy: SINGLE }],
   ['another name in another script', 'city/大阪', '2', {}],
-  ['an empty secret', 'db/password', '', { ...BLANKED, refusedBy: EDITORS, keptBy: IMPORTS }],
+  ['an empty secret', 'db/password', '', { ...BLANKED, refusedBy: ['txn', ...EDITORS], keptBy: IMPORTS }],
   ['a blank secret', 'db/password', ' ', { ...BLANKED, keptBy: IMPORTS }],
   ['a reference for a secret', 'db/password', `$\{DB_PASSWORD}`, { ...BLANKED, keptBy: ['import'] }],
+  ['a variable for a secret', 'db/password', '$DB_PASSWORD', { ...BLANKED, keptBy: ['import'] }],
   [
     'a reference in a list',
     'users',

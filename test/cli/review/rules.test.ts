@@ -1,6 +1,7 @@
 /* The rules of the review that need more than one value: branches, schemas, lists, patterns and masks. */
 import { expect } from 'chai';
 import { createBackend } from '../../../cli/console/backend.ts';
+import { generateKeyPair } from '../../../client/age/age.ts';
 import type { Client } from '../../../client/client.ts';
 import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -77,6 +78,12 @@ slow.describe(
         expect(JSON.parse(await passes('render', '/a/', '--format=json'))).to.include({ queues: 3 });
       });
 
+      it('refuses another spelling of a section, until that section is removed', async () => {
+        await refuses('a second spelling of "/a/queues"', 'set', '/a/Queues', '3');
+        await passes('remove', '/a/queues/', '--prefix', '--yes');
+        await passes('set', '/a/Queues', '3');
+      });
+
       it('leaves the type of a member to a schema that has one', async () => {
         await client.setPolicy('/a/', { schema: { properties: { timeout: { minimum: 1 } } } });
         await refuses('is a number', 'set', '/a/timeout', '30s');
@@ -90,6 +97,49 @@ slow.describe(
         await passes(...importing('level.com.shop=1.10', 'a.properties'));
         expect(await storedAt('level/com/.raftline-outline')).to.include('shop');
         await passes('set', '/a/level/com', 'DEBUG');
+      });
+    });
+
+    describe('of secrets', () => {
+      async function encrypt(patterns: string[], sensitive?: string[]): Promise<void> {
+        const recipients = [(await generateKeyPair()).recipient];
+        await client.setPolicy('/a/', { encrypt: patterns, recipients, ...(sensitive && { sensitive }) });
+      }
+
+      for (const sensitive of [undefined, ['db']])
+        it(`stores no encrypted member as plain text, ${sensitive ? 'also where its JSON is masked' : 'without a mask'}`, async () => {
+          await encrypt(['*password'], sensitive);
+          await passes('set', '/a/db', json({ host: 'pg', password: 'old' }));
+          await refuses('gain plain text', 'set', '/a/db', json({ host: 'pg', pasword: 'new' }));
+          await refuses('no longer valid JSON', 'set', '/a/db', '{"host":"pg","password":"new",}');
+          await refuses('gain plain text', 'set', '/a/db', 'new');
+          await passes('set', '/a/db', json({ host: 'pg', password: 'new', pool: 5 }));
+        });
+
+      it('keeps the type of an encrypted member, but lets a password of digits become a word', async () => {
+        await encrypt(['db']);
+        await passes(...importing('db: {port: 5432, ssl: true, password: 1234}'));
+        await refuses('is a number', 'set', '/a/db/port', '543O');
+        await refuses('is a boolean', 'set', '/a/db/ssl', 'flase');
+        await passes('set', '/a/db/port', '5433');
+        await passes('set', '/a/db/password', 'hunter2');
+      });
+
+      it('lets set, but no txn, empty a secret of any type', async () => {
+        await client.setPolicy('/a/', { sensitive: ['*password'] });
+        await passes(
+          ...importing('workers: 4\npassword: 1234\nusers: [{host: a, password: x}]\nmail: {password: x}'),
+        );
+        await refuses('a blank or a reference', 'txn', json({ then: [set('mail/password', '')] }));
+        for (const path of ['password', 'users', 'mail/password']) await passes('set', `/a/${path}`, '');
+        await refuses('is a number', 'set', '/a/workers', '');
+      });
+
+      it('lets an editor add a text like the mask where no secret is', async () => {
+        await passes(...importing('label: Price'));
+        cluster.env.VISUAL = `cp ${cluster.write('saved', 'label: Price (not shown)')}`;
+        await passes('edit', '/a/', '--format=yaml');
+        expect(await storedAt('label')).to.equal('Price (not shown)');
       });
     });
 
@@ -163,7 +213,7 @@ slow.describe(
         await client.setPolicy('/a/', { pinned: ['db.host'] });
         await passes('promote', '/b/', '/a/');
         await client.set('/b/db/host', 'dev');
-        await refuses(MISSES, 'promote', '/b/', '/a/');
+        await refuses('raftline policy set /a/ --pinned', 'promote', '/b/', '/a/');
         await client.set('/a/db.host', 'meant');
         await passes('promote', '/b/', '/a/');
       });
@@ -177,6 +227,12 @@ slow.describe(
           host: 'pg',
           size: '2',
         });
+      });
+
+      it('takes an exclusion in several spellings if one of them matches', async () => {
+        await client.set('/b/db/host', 'dev');
+        await passes('promote', '/b/', '/a/', '--exclude=*host,*Host,*HOST');
+        expect(await storedAt('db/host')).to.equal('pg');
       });
 
       it('needs --yes or none to unpin a stored key', async () => {
