@@ -11,27 +11,36 @@ import { isWatchFlag, testOnEachChange } from './watch.mjs';
 export const MOCHA = at('node_modules', 'mocha', 'bin', 'mocha.js');
 
 /**
- * The order of the directories with long tests. The others follow, so that no long test runs alone at the end. Those that
- * start many processes come first: a fork costs ten times as much in a worker that has once held large buffers.
+ * The directories with long tests run first, group after group, so that no long test runs alone at the end. Those that
+ * start many processes lead: a fork costs ten times as much in a worker that has once held large buffers.
  */
-const FIRST_DIRECTORIES = [
-  ...['cli/commands/apply', 'tools', 'lab', 'repository', 'examples', 'released', 'cli'],
-  ...['server/memory', 'server/node', 'sim', 'client', 'stages'],
+const FIRST_GROUPS = [
+  ['cli/commands/apply', 'tools'],
+  ['lab', 'repository', 'examples', 'released', 'cli'],
+  ['server/memory', 'server/node', 'sim', 'client', 'stages'],
 ];
 
-/** @param {string[]} specs */
+/**
+ * The directories of a group take turns. Several files with real clusters at once would starve the other tests.
+ * @param {string[]} specs
+ */
 function inRunOrder(specs) {
-  const rank = (/** @type {string} */ spec) => {
-    const index = FIRST_DIRECTORIES.findIndex(directory => spec.startsWith(`dist/test/${directory}/`));
-    return index === -1 ? FIRST_DIRECTORIES.length : index;
-  };
-  return specs.toSorted((a, b) => rank(a) - rank(b));
+  const remaining = new Set(specs);
+  const take = (/** @type {string} */ directory) =>
+    specs.filter(spec => spec.startsWith(`dist/test/${directory}/`) && remaining.delete(spec));
+  const first = FIRST_GROUPS.flatMap(directories =>
+    directories
+      .map(take)
+      .flatMap(files => files.map((spec, index) => ({ spec, progress: index / files.length })))
+      .sort((a, b) => a.progress - b.progress),
+  );
+  return [...first.map(({ spec }) => spec), ...remaining];
 }
 
 const runsLongTests = () => ['all', 'full'].includes(process.env.RAFTLINE_TEST ?? '');
 
 /** The number of test files that run in parallel. Most quick tests keep a core busy, but many long ones wait on real time. */
-const jobs = () => availableParallelism() + (runsLongTests() ? 4 : 1);
+const jobs = () => availableParallelism() + (runsLongTests() ? 2 : 1);
 
 /** A large young generation saves a quarter of the CPU time of simulated tests with Node.js 20. Mocha's workers inherit it. */
 const LONG_RUN_NODE_FLAGS = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
