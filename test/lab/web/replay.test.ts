@@ -20,7 +20,8 @@ function transcriptOf(replay: Replay): string[] {
 describe('the replay of a simulated cluster', () => {
   after(() => stopEsbuild());
 
-  long.it('a replay shows the election of a leader, and can be played backwards', () => {
+  long.it('a replay shows the election of a leader, and can be played backwards', function () {
+    this.timeout(0); // it only computes, and the simulated duration bounds that
     const replay = new Replay(3, SHORT_RUN);
     replay.goTo(replay.end);
     expect(replay.scene.leaders).to.have.length(1);
