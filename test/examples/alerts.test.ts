@@ -18,7 +18,7 @@ import { freePorts } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { eventually } from '../shared/cluster.ts';
 import { issueCertificate } from '../shared/issue-certificate.ts';
-import { long } from '../shared/long.ts';
+import { full, long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
@@ -243,7 +243,7 @@ long.describe('examples/alerts.yaml', function () {
     });
   });
 
-  describe('with faults in a cluster of processes', () => {
+  full.describe('with faults in a cluster of processes', () => {
     let world: World;
 
     beforeEach(async () => {
@@ -396,7 +396,7 @@ long.describe('examples/alerts.yaml', function () {
     return { address, http };
   }
 
-  it('a disk that is nearly full fires one alert', async function () {
+  full.it('a disk that is nearly full fires one alert', async function () {
     const data = join(directory, 'data');
     const mount = `mkdir -p ${data}; mount -t tmpfs -o size=32m none ${data}`;
     if (spawnSync('unshare', ['--mount', 'sh', '-ec', mount]).status !== 0) {
@@ -407,7 +407,7 @@ long.describe('examples/alerts.yaml', function () {
     expectAlerts(directory, [await scrape(node.http)], ['RaftlineDiskNearlyFull']);
   });
 
-  it('a heap that is nearly full fires one alert', async () => {
+  full.it('a heap that is nearly full fires one alert', async () => {
     const node = await serve('', ['--max-old-space-size=96']);
     await backUp(node);
     const client = await LineClient.connect(node.address);
@@ -425,7 +425,7 @@ long.describe('examples/alerts.yaml', function () {
     expectAlerts(directory, [text], ['RaftlineHeapNearlyFull', ...memoryFullAlerts, ...alertsOfThisDisk()]);
   });
 
-  it('a heap that is too small for the data of another node fires one alert', async () => {
+  full.it('a heap that is too small for the data of another node fires one alert', async () => {
     const node = await serve('', ['--max-old-space-size=96']);
     await backUp(node);
     const text = await scrape(node.http);

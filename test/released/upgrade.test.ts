@@ -9,7 +9,7 @@ import { VERSION } from '../../src/wire/version.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { TestCertificates } from '../shared/certificates.ts';
 import { eventually } from '../shared/cluster.ts';
-import { full, long } from '../shared/long.ts';
+import { full, long, sample } from '../shared/long.ts';
 import { PROGRAM } from '../shared/program.ts';
 import { makeScratchDirectory } from '../shared/scratch.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -152,7 +152,7 @@ for (const { version, commit, tier } of RELEASES)
         expectSharedRecords(cluster, released.program, MANIFEST));
     });
 
-    for (const [transport, scheme] of Object.entries({ lines: 'raftlines', grpc: 'grpcs' }))
+    for (const [transport, scheme] of sample(Object.entries({ lines: 'raftlines', grpc: 'grpcs' }), 1))
       it(`clients of both versions notice no rolling upgrade and no way back, over ${transport}`, async () => {
         await startCluster(transport);
         const applications = [

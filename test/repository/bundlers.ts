@@ -8,6 +8,7 @@ import { expect } from 'chai';
 import { generateKeyPair } from '../../client/age/age.ts';
 import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
+import { full, sample } from '../shared/long.ts';
 import { installPackages } from '../shared/npm.ts';
 import { skip } from '../shared/skip.ts';
 import type { Archives } from './archives.ts';
@@ -166,7 +167,7 @@ export function testBundlers(archives: Archives): void {
   };
 
   for (const [bundler, bundle] of Object.entries(bundlers)) {
-    for (const entry of ['main.mjs', 'main.cjs'])
+    for (const entry of sample(['main.mjs', 'main.cjs'], 1))
       it(`${bundler} bundles raftline-client for ${entry}, which loads the optional packages if they are installed`, async () => {
         const project = join(directory, 'alone');
         expect(await bundle(project, entry)).to.deep.equal([]);
@@ -176,7 +177,7 @@ export function testBundlers(archives: Archives): void {
         expect(JSON.parse(await runNode(withPackages, 'out/main.js'))).to.deep.equal(WORKING);
       });
 
-    it(`${bundler} bundles raftline with all that encrypted values need`, async () => {
+    full.it(`${bundler} bundles raftline with all that encrypted values need`, async () => {
       await bundle(join(directory, 'full'), 'main.mjs');
       const deployed = join(directory, `deployed-${bundler}`);
       cpSync(join(directory, 'full', 'out'), deployed, { recursive: true });
@@ -185,14 +186,17 @@ export function testBundlers(archives: Archives): void {
     });
   }
 
-  it('a service syncs, requires and traces its settings with raftline-client, bundled and not', async () => {
-    const project = join(directory, 'service');
-    expect(JSON.parse(await runNode(project, 'service.mjs')), 'not bundled').to.deep.equal(SERVED);
-    for (const [bundler, bundle] of Object.entries(bundlers)) {
-      expect(await bundle(project, 'service.mjs'), bundler).to.deep.equal([]);
-      expect(JSON.parse(await runNode(project, 'out/main.js')), bundler).to.deep.equal(SERVED);
-    }
-  });
+  full.it(
+    'a service syncs, requires and traces its settings with raftline-client, bundled and not',
+    async () => {
+      const project = join(directory, 'service');
+      expect(JSON.parse(await runNode(project, 'service.mjs')), 'not bundled').to.deep.equal(SERVED);
+      for (const [bundler, bundle] of Object.entries(bundlers)) {
+        expect(await bundle(project, 'service.mjs'), bundler).to.deep.equal([]);
+        expect(JSON.parse(await runNode(project, 'out/main.js')), bundler).to.deep.equal(SERVED);
+      }
+    },
+  );
 
   it('esbuild bundles the installed optional packages for the CommonJS entry of raftline-client', async () => {
     const project = join(directory, 'optional');
@@ -202,11 +206,14 @@ export function testBundlers(archives: Archives): void {
     expect(JSON.parse(await runNode(deployed, 'main.js'))).to.deep.equal(WORKING);
   });
 
-  for (const [project, subject, expected] of [
-    ['alone', 'raftline-client names the optional package that is missing', WITHOUT_PACKAGES],
-    ['optional', 'raftline-client encrypts with the optional packages', WORKING],
-    ['full', 'raftline encrypts', WORKING],
-  ] as const)
+  for (const [project, subject, expected] of sample(
+    [
+      ['optional', 'raftline-client encrypts with the optional packages', WORKING],
+      ['alone', 'raftline-client names the optional package that is missing', WITHOUT_PACKAGES],
+      ['full', 'raftline encrypts', WORKING],
+    ] as const,
+    1,
+  ))
     it(`under Jest, ${subject}`, async () => {
       const args = ['--runInBand', '--no-watchman', '--cacheDirectory', join(directory, 'jest-cache')];
       const output = await runNode(join(directory, project), toolPath('jest/bin/jest.js'), ...args);

@@ -25,7 +25,7 @@ import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
 import { callConsole, urlOf } from '../cli/console/console-requests.ts';
 import { eventually, startCluster } from '../shared/cluster.ts';
-import { long } from '../shared/long.ts';
+import { full, long } from '../shared/long.ts';
 import { installPackages, NPM_INSTALL_FLAGS, pack } from '../shared/npm.ts';
 import { LabProgram } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
@@ -645,7 +645,7 @@ describe('the client-only package', function () {
     }
   });
 
-  long.it(
+  full.it(
     'a bundler can bundle an application and the client into one file, with or without gRPC',
     async () => {
       await installAlone();

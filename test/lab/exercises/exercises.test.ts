@@ -31,7 +31,7 @@ import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
 import { parseRoute } from '../../../lab/web/address.ts';
 import type { Scene } from '../../../lab/web/sandbox/scene.ts';
 import { SCENARIOS } from '../../../sim/scenarios/scenarios.ts';
-import { full, long, slow } from '../../shared/long.ts';
+import { full, long, sample, slow } from '../../shared/long.ts';
 
 /** Judges a text as if it were the learner's file. */
 function verdictFor(exercise: Exercise, text: string): Promise<Verdict> {
@@ -234,7 +234,7 @@ describe('the exercises', () => {
     // An exercise with an alternative solution is checked with that solution instead.
     const others = new Set(OTHER_SOLUTIONS.map(([name]) => name));
     const rest = EXERCISES.filter(({ name, kind }) => !others.has(name) && kind !== 'write the chapter');
-    for (const file of new Set(rest.map(fileOf))) {
+    for (const file of sample([...new Set(rest.map(fileOf))], 3)) {
       it(`the production code of ${file} passes its exercises`, async () => {
         const exercises = rest.filter(exercise => fileOf(exercise) === file);
         const combined = { ...(exercises[0] as Exercise), tests: exercises.flatMap(testsOf) };

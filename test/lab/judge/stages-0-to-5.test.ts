@@ -1,11 +1,11 @@
 import { expect } from 'chai';
-import { full, long } from '../../shared/long.ts';
+import { full, long, sample } from '../../shared/long.ts';
 import { checksOf, raftlineStage, useJudge } from './run-judge.ts';
 
 long.describe("the judge and raftline's stages 0 to 5", function () {
   const judge = useJudge(this);
 
-  for (const stage of [0, 2, 4, 5])
+  for (const stage of sample([0, 2, 4, 5], 2))
     it(`stage ${stage} passes judge ${stage}`, () =>
       judge.expectPass(stage, raftlineStage(stage), checksOf(stage)));
 

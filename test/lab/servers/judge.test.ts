@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { CLUSTER_STAGES, serverOf } from '../../../lab/servers/programs.ts';
-import { full, long } from '../../shared/long.ts';
+import { full, long, sample } from '../../shared/long.ts';
 import { checksOf, useJudge } from '../judge/run-judge.ts';
 
 const programOf = (stage: number) => [process.execPath, serverOf(stage)];
@@ -8,7 +8,7 @@ const programOf = (stage: number) => [process.execPath, serverOf(stage)];
 long.describe('the judge and the small servers', function () {
   const judge = useJudge(this);
 
-  for (const stage of CLUSTER_STAGES)
+  for (const stage of sample(CLUSTER_STAGES, 3))
     it(`the server of stage ${stage} passes judge ${stage}`, () =>
       judge.expectPass(stage, programOf(stage), checksOf(stage)));
 
