@@ -39,7 +39,7 @@ describe(
       async () => {
         for (let id = 0; id < 5; id += 1) {
           await client.set(`/many/${id}`, 'up', { ttl: 600 });
-          expect(await client.once('job', String(id), () => {})).to.equal(true);
+          expect(await client.once('job', `2027-${id}`, () => {})).to.equal(true);
         }
         await Promise.all([client.grant(600), client.grant(600)]);
         expect(await failureOf<ClientError>(client.grant(600))).to.include({ code: 'LIMIT_REACHED' });

@@ -13,7 +13,7 @@ long.describe(
       for (let delayMs = 0; delayMs < 30; delayMs += 0.25) {
         const client = cluster.client();
         const outcome = client
-          .once('report', String(delayMs), () => {})
+          .once('report', `2027-${delayMs}`, () => {})
           .then(
             () => 'done',
             error => error.code,
