@@ -28,6 +28,8 @@ const CONTENTION_CODES: Readonly<Record<string, readonly string[]>> = {
 
 /** The second of `close`, with a margin for a slow clock. */
 const CLOSE_TIMEOUT_MS = 1_100;
+/** Before that second, `close` gives a running callback up to two seconds to end. */
+const CALLBACK_TIMEOUT_MS = 2_200;
 
 /** A process that uses the client library. */
 export class Application {
@@ -45,6 +47,8 @@ export class Application {
   state: 'running' | 'closed' | 'killed' = 'running';
   readonly #killListeners: (() => void)[] = [];
   readonly #closeController = new AbortController();
+  #runningCallbacks = 0;
+  #callbackEndedAt = 0;
   #pauses = 0;
   #lastValue = 0;
 
@@ -167,6 +171,17 @@ export class Application {
     }
   }
 
+  /** Runs work that `close` has to wait for, such as a callback of `withLock`. */
+  async runCallback<T>(work: () => Promise<T>): Promise<T> {
+    this.#runningCallbacks += 1;
+    try {
+      return await work();
+    } finally {
+      this.#runningCallbacks -= 1;
+      this.#callbackEndedAt = this.run.now;
+    }
+  }
+
   async close(): Promise<void> {
     const { run, client, name } = this;
     if (this.state !== 'running') return;
@@ -174,8 +189,14 @@ export class Application {
     this.#closeController.abort();
     const [startedAt, wasPaused] = [run.now, this.trackPauses()];
     await client.close();
-    const isPrompt = run.now - startedAt < CLOSE_TIMEOUT_MS || wasPaused();
-    run.check('close takes at most a second', isPrompt, `${name} took ${run.now - startedAt} ms`);
+    const freeAt = this.#runningCallbacks > 0 ? run.now : Math.max(this.#callbackEndedAt, startedAt);
+    const waitMs = Math.min(freeAt - startedAt, CALLBACK_TIMEOUT_MS);
+    const isPrompt = run.now - startedAt < waitMs + CLOSE_TIMEOUT_MS || wasPaused();
+    run.check(
+      'close takes at most a second after its wait for callbacks',
+      isPrompt,
+      `${name} took ${run.now - startedAt} ms`,
+    );
     const details = `${name}: ${client.unreleased?.message}`;
     run.check(
       'close releases everything in a healthy cluster',

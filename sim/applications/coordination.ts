@@ -79,7 +79,7 @@ async function checkTurns<T>(
     checkFinal();
     hasStarted = true;
     try {
-      await work(turn);
+      await application.runCallback(() => work(turn));
     } catch (error) {
       thrown = { error, isFinal: !turn.signal.aborted };
       throw error;

@@ -46,7 +46,9 @@ export function lockWorkloads(): Record<string, Workload> {
             throw error;
           }
         };
-        const result = await client.withLock('lock', work, options).catch(error => error);
+        const result = await client
+          .withLock('lock', lock => application.runCallback(() => work(lock)), options)
+          .catch(error => error);
         if (held === undefined) throw result;
         run.check('withLock settles with the outcome of its callback', result === outcome, name);
         if (!hadFault()) await checkReleased(application, held);
