@@ -2,9 +2,10 @@
 import type { Change, Client } from '../../../client/client.ts';
 import { OUTSIDE_GIT } from '../../../client/tooling/apply/file-versions.ts';
 import type { NotSeen, ProvenanceConflict } from '../../../client/tooling/apply/layer-source.ts';
-import { countOf, type MemberChange } from '../../../client/tooling/apply/members.ts';
+import { BASE_PATH, countOf, type MemberChange } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
 import { tokensOfStored } from '../../../client/tooling/apply/tokens.ts';
+import { isBaseKey } from '../../../config/document/base.ts';
 import { isJsonList } from '../../../config/document/json-members.ts';
 import { parentsOf } from '../../../config/document/paths.ts';
 import { isOutline } from '../../../config/engine/read.ts';
@@ -22,7 +23,7 @@ const SHORT_ID_CHARS = 12;
 const REMEDIES = {
   unnamed: 'pull if a later commit gives this manifest that name',
   'other-name':
-    'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base")',
+    'to keep the changes of that manifest, remove the layer from this one (a layer over it takes "partial: true" in place of "base", and its readers name both)',
   unseen: 'pull or merge those changes, and update any submodules, to keep them',
   uncommitted:
     'commit that edit where it was applied (pop it first if it is stashed), and pull or merge it, to keep it',
@@ -116,6 +117,10 @@ async function describeDrift(client: Client, plan: SelectedPlan, advises: boolea
     const { path, before, after } = change;
     const key = prefix + path;
     const author = byWhom(history.keys.get(before?.key ?? after?.key ?? key));
+    if (path === BASE_PATH) {
+      lines.push(`${location}: the base of ${prefix} was ${verbOf(change)} the store${author}`);
+      continue;
+    }
     lines.push(`${locateIn(layer, key)}: ${key} was ${verbOf(change)} the store${author}`);
     if (advises && hasFile(plan)) lines.push(...adviseOnKeeping(plan, change));
   }
@@ -170,7 +175,8 @@ async function latestChanges(client: Client, prefix: string, from: number): Prom
   for await (const { changes } of pagesOf({ client }, 'changes', 'after', { prefix, from }))
     for (const change of changes) {
       if (change.type === 'access') continue;
-      if (change.type === 'set' && isOutline(change.key, change.value)) latest.structure = change;
+      if (change.type === 'set' && isOutline(change.key, change.value) && !isBaseKey(change.key))
+        latest.structure = change;
       else latest.keys.set(change.key, change);
     }
   return latest;

@@ -1,6 +1,11 @@
 /* Prints what `apply` would change in a layer. */
 import type { Difference } from '../../../client/client.ts';
-import { countOf, type FlatMember, type MemberChange } from '../../../client/tooling/apply/members.ts';
+import {
+  BASE_PATH,
+  countOf,
+  type FlatMember,
+  type MemberChange,
+} from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
 import { isSensitive } from '../../../config/document/sensitive.ts';
 import { holdsLikelySecret } from '../../../config/engine/secrets.ts';
@@ -42,9 +47,11 @@ export async function printLayerDiff(
   for (const change of changes.members) {
     const difference = differenceOf(change);
     const { type, path } = difference;
-    const masked = [change.before, change.after].some(
-      member => member && isSecret(maskingPolicies, prefix + path, member),
-    );
+    const masked =
+      change.path !== BASE_PATH &&
+      [change.before, change.after].some(
+        member => member && isSecret(maskingPolicies, prefix + path, member),
+      );
     await show(
       masked ? { type, path, masked } : difference,
       formatDifference(withTypes(difference, change), path, masked),
@@ -66,7 +73,12 @@ function isSecret(
 
 function differenceOf({ path, before, after }: MemberChange): Difference {
   const type = before === undefined ? 'added' : after === undefined ? 'removed' : 'changed';
-  return { type, path, before: before?.text ?? null, after: after?.text ?? null };
+  return {
+    type,
+    path: path === BASE_PATH ? '(base)' : path,
+    before: before?.text ?? null,
+    after: after?.text ?? null,
+  };
 }
 
 /** The string "80" and the number 80 have the same text. */

@@ -6,6 +6,7 @@ import {
   MAX_LAYERS_PER_RUN,
   requiredLayersOf,
 } from '../../../client/tooling/apply/commit-layers.ts';
+import { BASE_PATH } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
 import { unencryptedKeysOf } from '../../../client/tooling/apply/tokens.ts';
 import type { LayerFile } from '../../manifest/layer-files.ts';
@@ -38,7 +39,7 @@ export function checkSize(client: Client, plans: readonly SelectedPlan[], proble
 /** A failed command such as `generate > production.yaml` leaves a blank file. */
 export function checkBlankFiles(plans: Plans, problems: Problems): void {
   for (const { layer, changes } of plans)
-    if (layer.source.isBlank && changes.members.length > 0)
+    if (layer.source.isBlank && changes.members.some(({ path }) => path !== BASE_PATH))
       problems.add(
         layer.file,
         `the file is blank, which would remove everything under ${layer.prefix}; if you mean that, write a comment in it, or {} in JSON`,

@@ -1,5 +1,6 @@
 /* A layer as a flat list of members and policy settings. `apply` compares, shows and records this list. */
 
+import { baseKeyOf, parseBase } from '../../../config/document/base.ts';
 import { jsonTextOf } from '../../../config/document/json-text.ts';
 import { isOutline } from '../../../config/document/outline.ts';
 import { trimName } from '../../../config/document/shape.ts';
@@ -15,6 +16,9 @@ import type { ListedPolicy, PolicySettings } from '../../../src/wire/policy-ops.
 
 /** The settings that the files decide. The others, such as `pinned`, stay as an administrator has set them. */
 export const MANAGED_SETTINGS = ['schema', 'partial', 'keepVersions', 'encrypt', 'recipients'] as const;
+
+/** The base is compared, shown and recorded like a member. No member of a file is stored at this path. */
+export const BASE_PATH = baseKeyOf('');
 
 export interface FlatMember {
   /** A string without its quotes, and any other value as JSON. */
@@ -53,6 +57,8 @@ export function flatMembersOf(
   parseJson: JsonParser,
 ): FlatMembers {
   const members = new Map<string, FlatMember>();
+  const base = parseBase(prefix, values.get(baseKeyOf(prefix)));
+  if (base !== undefined) members.set(BASE_PATH, { text: base, isString: true, key: baseKeyOf(prefix) });
   const addMembers = (parent: Member, directory: string): void => {
     for (const [name, member] of membersOf(parent)) {
       const { value, source } = member;

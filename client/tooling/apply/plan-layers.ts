@@ -1,5 +1,6 @@
 /* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
 
+import { baseKeyOf, isBaseKey } from '../../../config/document/base.ts';
 import { EMPTY_OUTLINE, outlineKeyOf } from '../../../config/document/outline.ts';
 import type { JsonParser } from '../../../config/document/tree.ts';
 import type { Plan, Target, Write } from '../../../config/engine/plan.ts';
@@ -12,8 +13,10 @@ import type { ReplyTo } from '../../connection/call.ts';
 import { backOff } from '../../context/context.ts';
 import { localError } from '../../errors.ts';
 import type { Entry } from '../../results.ts';
+import { planBaseWrites } from './base-writes.ts';
 import { LayerSource, type ProvenanceConflict } from './layer-source.ts';
 import {
+  BASE_PATH,
   changesBetween,
   type FlatMembers,
   flatMembersOf,
@@ -23,11 +26,11 @@ import {
 } from './members.ts';
 import { type Provenance, parseProvenance, provenanceWritesOf } from './provenance.ts';
 import { driftOf, isRecorded, recordWriteOf, unrecordedRolesOf } from './record.ts';
-import type { FileRole, RunSource } from './run-source.ts';
+import { FILE_ROLES, type FileRole, type RunSource } from './run-source.ts';
 
 export interface WantedLayer {
   readonly prefix: string;
-  /** The layers that it has been validated over. */
+  /** The layers below it, lowest first. */
   readonly bases: readonly { readonly prefix: string }[];
   readonly policy: ListedPolicy;
   /** The patterns of its secrets, which `policy` has only if it has recipients. */
@@ -100,13 +103,26 @@ export async function planLayers<Layer extends WantedLayer>(
           provenance: provenances[index],
           rev,
         };
-        return planLayer(layer, stored as StoredLayer, source, parseJson);
+        const plan = planLayer(layer, stored as StoredLayer, source, parseJson);
+        return leavesBaseToOwner(plan, source)
+          ? { ...planLayer({ ...layer, bases: [] }, stored as StoredLayer, source, parseJson), layer }
+          : plan;
       });
       return { plans: withoutForbiddenWrites(user, plans), policies: await loading };
     }
     if (attempt === 1) onWait();
     await backOff(context, attempt);
   }
+}
+
+/** A manifest may list another one's layer, to build on it. Its runs go on while that layer only lacks its base. */
+function leavesBaseToOwner({ conflict, writes, changes }: LayerPlan, { takesOver }: RunSource): boolean {
+  return (
+    conflict?.code === 'other-name' &&
+    !takesOver &&
+    changes.settings.length === 0 &&
+    writes.every(({ key, before }) => isBaseKey(key) && before === undefined)
+  );
 }
 
 /** A user with only read permission can run `apply` to check that the store is up to date. */
@@ -140,7 +156,10 @@ function planLayer<Layer extends WantedLayer>(
   // Readers take a layer without any key for a missing one.
   if (values.size === 0 && !removal) values.set(outlineKeyOf(prefix), { value: EMPTY_OUTLINE });
   const planned = review({ ...target, policies }, { kind: 'apply', values, removes: isInLayer });
-  const writes = planned.writes.filter(({ key }) => isInLayer(key));
+  const writes = [
+    ...planBaseWrites(layer, target.entries, isInLayer),
+    ...planned.writes.filter(({ key }) => isInLayer(key) && !isBaseKey(key)),
+  ];
 
   const texts = new Map<string, string>();
   for (const [key, { value, lease }] of target.entries)
@@ -156,13 +175,16 @@ function planLayer<Layer extends WantedLayer>(
   const settings = removal ? flatSettingsOf(storedPolicy, POLICY_SETTINGS) : stored.settings;
   const changes = changesBetween({ ...stored, settings }, wanted);
   const roles = { changed: changedRolesOf(writes, changes), drifted: unrecordedRolesOf(record, stored) };
+  const drift = driftOf(record, stored, wanted);
+  // `remove --prefix` takes the base's key with it, and nobody means that as a change of the base.
+  const lacksBaseKey = !target.entries.has(baseKeyOf(prefix));
   return {
     ...planned,
     writes,
     layer,
     storedSettings: stored.settings,
     changes,
-    drift: driftOf(record, stored, wanted),
+    drift: { ...drift, members: drift.members.filter(({ path }) => !(lacksBaseKey && path === BASE_PATH)) },
     appliedRev: record.mod,
     ...(removal
       ? planRecordRemoval(storedLayer, source)
@@ -171,12 +193,13 @@ function planLayer<Layer extends WantedLayer>(
   };
 }
 
-/** The roles of the files that a change comes from. It is the manifest that adds or removes a schema. */
+/** The roles of the files that a change comes from. It is the manifest that names a base, and adds or removes a schema. */
 function changedRolesOf(writes: readonly Write[], { settings }: LayerChanges): FileRole[] {
   const roles = settings.map(({ path, before, after }) =>
     path === 'schema' && before && after ? 'schema' : 'manifest',
   );
-  return writes.length > 0 ? ['layer', ...roles] : roles;
+  const ofWrites = writes.map(({ key }): FileRole => (isBaseKey(key) ? 'manifest' : 'layer'));
+  return FILE_ROLES.filter(role => ofWrites.includes(role) || roles.includes(role));
 }
 
 type RecordPlan = Pick<LayerPlan, 'conflict' | 'recordWrite' | 'provenanceWrites' | 'isOptional'>;

@@ -10,6 +10,7 @@ import type { Write } from '../../../config/engine/plan.ts';
 import { isObject, parseJson } from '../../../src/wire/json.ts';
 import type { Entry } from '../../results.ts';
 import {
+  BASE_PATH,
   changesBetween,
   differInOrder,
   type FlatMember,
@@ -42,10 +43,11 @@ export function isRecorded(entry: Entry, state: LayerState): boolean {
 export function unrecordedRolesOf(entry: Entry, state: LayerState): FileRole[] {
   const record = parseRecord(entry);
   if (record === undefined) return [...FILE_ROLES];
+  const [base, schema] = [digestOf(BASE_PATH), digestOf('schema')];
   const partsOf = ({ members, settings }: Omit<LayerRecord, 'version'>): ByRole<Digests> => ({
-    layer: members,
-    manifest: settings.filter(([name]) => name !== digestOf('schema')),
-    schema: settings.filter(([name]) => name === digestOf('schema')),
+    layer: members.filter(([path]) => path !== base),
+    manifest: [...members.filter(([path]) => path === base), ...settings.filter(([name]) => name !== schema)],
+    schema: settings.filter(([name]) => name === schema),
   });
   const recorded = partsOf(record);
   const actual = partsOf({ members: digestsOf(state.members), settings: digestsOf(state.settings) });
