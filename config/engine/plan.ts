@@ -6,6 +6,7 @@
  */
 
 import { kindOfChange, verdictOf } from './findings/verdicts.ts';
+import { withPermittedBases } from './planning/bases.ts';
 import type { Draft, Goal, Plan, Target, ValuesGoal, Write } from './planning/goals.ts';
 import { withGuards } from './planning/guards.ts';
 import { findListTails } from './planning/list-tails.ts';
@@ -34,7 +35,7 @@ function draftOf(target: Target, goal: Goal): Draft {
   if (goal.kind === 'rotate') return planRotation(target);
   return goal.kind === 'set' || goal.kind === 'edit-key'
     ? planKeys(target, goal)
-    : planValues(target, goal as ValuesGoal);
+    : planValues(target, withPermittedBases(goal as ValuesGoal));
 }
 
 function planRotation({ entries, policies }: Target): Draft {

@@ -1,3 +1,4 @@
+import { isBaseKey } from '../../../config/document/base.ts';
 import type { PlanPolicy, Version } from '../../../config/engine/plan.ts';
 import type { Identity } from '../../age/identity.ts';
 import { changePlanOf, type PlanWithFindings } from '../../config/change-plan.ts';
@@ -39,7 +40,7 @@ export async function loadValue(
   return { entry: { ...entry, key }, text: plain ?? value ?? '' };
 }
 
-/** The keys with a lease, and the paths that a document has no name for, are left alone. */
+/** The keys with a lease, the bases, and the paths that a document has no name for, are left alone. */
 export async function loadDocument(
   client: object,
   prefix: string,
@@ -53,7 +54,7 @@ export async function loadDocument(
   const entries = new Map(target.entries);
   const texts = new Map<string, string>();
   for (const [path, entry] of state.entries) {
-    if (entry.lease !== undefined || !hasName(path)) continue;
+    if (entry.lease !== undefined || !hasName(path) || isBaseKey(entry.key)) continue;
     const stored = await decrypted(identity, target.policies, prefix + path, entry);
     entries.set(prefix + path, stored);
     texts.set(path, stored.plain ?? stored.value ?? '');

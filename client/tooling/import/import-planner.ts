@@ -3,6 +3,7 @@
  * not fit in memory, so it is planned batch by batch while it is written.
  */
 
+import { isBaseKey } from '../../../config/document/base.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline } from '../../../config/document/outline.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
 import { findListTails, type ImportGoal, type Target, type Version } from '../../../config/engine/plan.ts';
@@ -316,7 +317,7 @@ export class ImportPlanner {
     };
   }
 
-  /** Keys with a lease are left alone. */
+  /** Keys with a lease are left alone, and so are bases. */
   async #findPruned(base: string, compared: readonly Entry[]): Promise<Pruned | undefined> {
     const request = this.#request;
     if (request.prune === undefined) return undefined;
@@ -330,7 +331,7 @@ export class ImportPlanner {
       const { key, value, lease } = entry;
       if (lease !== undefined) continue;
       storedCount += 1;
-      if (sourceKeys.has(key)) continue;
+      if (sourceKeys.has(key) || isBaseKey(key)) continue;
       const secrets = [...secretsOf(this.#basis.policies, key, value)];
       if (secrets.length > 0) secretChars += comparedCharsOf(key, value);
       const isPlannedSecret = secrets.length > 0 && secretChars <= MAX_PRUNED_SECRET_CHARS;

@@ -1,6 +1,7 @@
 /* Plans the goals that give keys new values: an import, an edit, an update, a promotion and a rollback. */
 
 import { byCodePoint } from '../../../src/wire/key-order.ts';
+import { isBaseKey } from '../../document/base.ts';
 import { isPinned } from '../../document/encrypted.ts';
 import { literalStartOf } from '../../document/key-pattern.ts';
 import { directoriesOf, EMPTY_OUTLINE, isOutline, outlineKeyOf } from '../../document/outline.ts';
@@ -9,9 +10,10 @@ import { policiesNear } from '../../document/policy-index.ts';
 import { layerOf, READERS, read } from '../read.ts';
 import { SecretKeeper } from '../secrets/keep-secrets.ts';
 import { hasEncryptedPart, mayHoldCiphertext, sensitiveLeavesOf } from '../secrets.ts';
+import { withoutBases } from './bases.ts';
 import { reviewPromotion } from './canary-differences.ts';
 import type { CopyGoal, Draft, PlanPolicy, SkipReason, Target, ValuesGoal, Version, Write } from './goals.ts';
-import { type ResolvedChange, resolveChange } from './merge-outlines.ts';
+import { type Change, type ResolvedChange, resolveChange } from './merge-outlines.ts';
 import { findRespelledNumbers } from './respelled-numbers.ts';
 import { findingsOfHidden, type PlanFinding } from './warnings.ts';
 
@@ -29,9 +31,10 @@ function compare(target: Target, goal: ValuesGoal, keptSecrets = new Set<string>
   const skips = new Skips(target, goal, leased);
   const isWanted = (key: string) =>
     (goal.values.has(key) || goal.removes?.(key) === true) && !skips.isExcluded(key);
-  const current = unleasedTextsOf(entries);
+  const [stored, given] = [unleasedTextsOf(entries), unleasedTextsOf(goal.values)];
+  const current = withoutBases(stored);
   const outerOutlines = isCopy(goal) ? (goal.outerOutlines ?? []) : [];
-  const wanted = new Map([...outerOutlines, ...unleasedTextsOf(goal.values)]);
+  const wanted = new Map([...outerOutlines, ...withoutBases(given)]);
   const change = {
     base,
     current,
@@ -52,10 +55,12 @@ function compare(target: Target, goal: ValuesGoal, keptSecrets = new Set<string>
   const hidden = resolved.hidden.filter(
     ({ key, hiddenBy }) => wanted.has(key) || current.has(key) || !keptSecrets.has(hiddenBy),
   );
+  // A base has the form of an outline, but lists no members that could be merged.
+  const bases = resolveVerbatim({ ...change, current: basesAmong(stored), goal: basesAmong(given) });
   // A source that replaces the whole target is no layer over it.
   const mayBeLayer = goal.kind === 'promote' && ![...current.keys()].some(change.removes);
   return {
-    ...writesOf(target, goal, resolved, skips.has),
+    ...writesOf(target, goal, new Map([...resolved.writes, ...bases.writes]), skips.has),
     findings: [
       ...skips.findings,
       ...findingsOfHidden(hidden),
@@ -205,12 +210,11 @@ function reasonToKeepSecret(
   return sensitiveTextOf(before) === sensitiveTextOf(after) ? undefined : 'sensitive';
 }
 
-function resolveVerbatim({
-  current,
-  goal,
-  removes,
-  keeps,
-}: Parameters<typeof resolveChange>[0]): ResolvedChange {
+function basesAmong(texts: ReadonlyMap<string, string>): Map<string, string> {
+  return new Map([...texts].filter(([key]) => isBaseKey(key)));
+}
+
+function resolveVerbatim({ current, goal, removes, keeps }: Change): ResolvedChange {
   const writes = new Map<string, string | null>();
   for (const [key, text] of goal) if (text !== current.get(key) && !keeps(key)) writes.set(key, text);
   for (const key of current.keys()) if (!goal.has(key) && removes(key) && !keeps(key)) writes.set(key, null);
@@ -221,13 +225,13 @@ function resolveVerbatim({
 function writesOf(
   { entries }: Target,
   { values, isVerbatim }: ValuesGoal,
-  resolved: ResolvedChange,
+  changes: ResolvedChange['writes'],
   isSkipped: (key: string) => boolean,
 ): Pick<Draft, 'writes' | 'unchanged'> {
   const [outlines, others, removals]: [Write[], Write[], Write[]] = [[], [], []];
   const unchanged = new Map<string, string>();
-  for (const key of new Set([...values.keys(), ...resolved.writes.keys()])) {
-    const [before, wanted, value] = [entries.get(key), values.get(key), resolved.writes.get(key)];
+  for (const key of new Set([...values.keys(), ...changes.keys()])) {
+    const [before, wanted, value] = [entries.get(key), values.get(key), changes.get(key)];
     if (value === undefined) {
       if (typeof before?.value === 'string' && !isSkipped(key)) unchanged.set(key, before.value);
     } else if (value === null) removals.push({ key, before, after: undefined });

@@ -1,0 +1,24 @@
+/*
+ * What a change may do to the key that names a layer's base. A document lacks that key, and the source of a promotion
+ * has its own, so either would change what the readers of the target inherit.
+ */
+
+import { isBaseKey } from '../../document/base.ts';
+import { kindOfChange } from '../findings/verdicts.ts';
+import type { ValuesGoal } from './goals.ts';
+
+/** `apply` decides a base. A rollback or the import of an export restores one. Nothing else writes or removes one. */
+export function withPermittedBases(goal: ValuesGoal): ValuesGoal {
+  const kind = kindOfChange(goal);
+  if (kind === 'apply') return goal;
+  const restores = kind === 'rollback' || kind === 'export';
+  return {
+    ...goal,
+    values: restores ? goal.values : withoutBases(goal.values),
+    removes: key => !isBaseKey(key) && goal.removes?.(key) === true,
+  };
+}
+
+export function withoutBases<Value>(byKey: ReadonlyMap<string, Value>): Map<string, Value> {
+  return new Map([...byKey].filter(([key]) => !isBaseKey(key)));
+}
