@@ -39,6 +39,12 @@ export function isRecorded(entry: Entry, state: LayerState): boolean {
   return entry.value === formatRecord(state, entry.version);
 }
 
+/** Whether the last run stored a base for the layer. */
+export function recordsBase(entry: Entry): boolean {
+  const base = digestOf(BASE_PATH);
+  return parseRecord(entry)?.members.some(([path]) => path === base) ?? false;
+}
+
 /** The roles of the files whose part of `state` differs from the record. */
 export function unrecordedRolesOf(entry: Entry, state: LayerState): FileRole[] {
   const record = parseRecord(entry);
