@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import type { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
-import { long, sample } from '../shared/long.ts';
+import { long } from '../shared/long.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
 import { contentOf, run, startNewCluster, withClient, withNode, withTempDirectory } from './release.ts';
@@ -82,12 +82,7 @@ for (const release of directoriesIn(releases))
       }));
   });
 
-const newestFirst = (a: string, b: string) => b.localeCompare(a, 'en', { numeric: true });
-const releasesWithPrograms = directoriesIn(releases).filter(name =>
-  existsSync(join(releases, name, 'programs')),
-);
-
-for (const release of sample(releasesWithPrograms.sort(newestFirst), 1))
+for (const release of directoriesIn(releases).filter(name => existsSync(join(releases, name, 'programs'))))
   long.describe(`the programs of raftline ${release}`, function () {
     this.timeout(180_000).slow(30_000);
     const releasePath = (...path: readonly string[]) => join(releases, release, ...path);

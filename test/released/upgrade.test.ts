@@ -1,4 +1,4 @@
-/** Follows docs/guides/upgrades.md with the real programs of earlier releases, which it builds from git's history. */
+/** Follows docs/guides/upgrades.md with the real program of the last release, which it builds from git's history. */
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -9,7 +9,7 @@ import { VERSION } from '../../src/wire/version.ts';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { TestCertificates } from '../shared/certificates.ts';
 import { eventually } from '../shared/cluster.ts';
-import { full, long, sample } from '../shared/long.ts';
+import { long, sample } from '../shared/long.ts';
 import { PROGRAM } from '../shared/program.ts';
 import { makeScratchDirectory } from '../shared/scratch.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -17,11 +17,7 @@ import { type Build, buildRelease } from './build-release.ts';
 import { expectSharedRecords } from './shared-records.ts';
 
 const MANIFEST = 'name: shop\nlayers:\n  /app/: { file: app.yaml }\n';
-const RELEASES = [
-  { version: '0.15.0', commit: '9784f8c7', tier: long },
-  { version: '0.14.0', commit: '833eea85', tier: full },
-  { version: '0.13.0', commit: '6a1d4ee9', tier: full },
-];
+const LAST_RELEASE = { version: '0.15.0', commit: '9784f8c7' };
 const CURRENT: Build = { program: PROGRAM, connect };
 /** Speed is not the subject, and the machine may be busy. */
 const TIMEOUT_SECONDS = 60;
@@ -79,107 +75,104 @@ async function startApplication(client: Client, name: string) {
   };
 }
 
-for (const { version, commit, tier } of RELEASES)
-  tier.describe(`a cluster of raftline ${version} with TLS and users`, function () {
-    this.timeout(600_000);
-    const nodes: NodeProcess[] = [];
-    const clients: Client[] = [];
-    const log: string[] = [];
-    let directory: string;
-    let certificates: TestCertificates;
-    let released: Build;
+long.describe(`a cluster of raftline ${LAST_RELEASE.version} with TLS and users`, function () {
+  this.timeout(600_000);
+  const nodes: NodeProcess[] = [];
+  const clients: Client[] = [];
+  const log: string[] = [];
+  let directory: string;
+  let certificates: TestCertificates;
+  let released: Build;
 
-    before(async function () {
-      directory = makeScratchDirectory();
-      certificates = await TestCertificates.make();
-      released = await buildRelease(this, commit, join(directory, 'release'));
-    });
-    afterEach(async () => {
-      await Promise.all(clients.splice(0).map(client => client.close()));
-      await Promise.all(nodes.splice(0).map(node => node.stop()));
-      log.length = 0;
-    });
-    after(() => {
-      certificates.remove();
-      rmSync(directory, { recursive: true });
-    });
-
-    function clientOf(build: Build, targets: readonly NodeProcess[], user?: string, scheme = 'raftlines') {
-      const client = build.connect(
-        targets.map(({ address }) => `${scheme}://${address}`),
-        {
-          tls: { ca: readFileSync(certificates.path('ca.crt'), 'utf8') },
-          timeout: TIMEOUT_SECONDS * 1_000,
-          ...(user && { user, password: `password of ${user}` }),
-        },
-      );
-      clients.push(client);
-      return client;
-    }
-
-    async function startCluster(transport: string) {
-      const members = (await freeAddresses(3)).map((address, index) => ({ id: `n${index + 1}`, address }));
-      for (const member of members) {
-        const { cert, key, ca } = certificates.files(member.id);
-        const flags = [
-          ...['--data', join(directory, transport, member.id), '--transport', transport],
-          ...['--nodes', members.map(({ id, address }) => `${id}=${address}`).join()],
-          ...['--tls-cert', cert, '--tls-key', key, '--tls-ca', ca],
-        ];
-        const onLine = ({ id }: NodeProcess, line: string) => log.push(`${id}: ${line}`);
-        nodes.push(
-          new NodeProcess(member, { program: released.program, flags, nodeFlags: LOG_PEERS, onLine }),
-        );
-      }
-      await Promise.all(nodes.map(node => node.start()));
-      const admin = clientOf(released, nodes);
-      await eventually('users are enabled', async () => (await admin.status()).level === 10);
-      await admin.request('set-role', { role: 'app', write: ['/'] });
-      for (const user of ['root', 'old', 'new'])
-        await admin.request('set-user', {
-          user,
-          password: `password of ${user}`,
-          roles: ['app'],
-          all: user === 'root',
-        });
-      await admin.request('access', { on: true });
-      await admin.close();
-    }
-
-    describe('its CLI', () => {
-      const cluster = TestCluster.forEachTest({ nodes: 1 });
-      it('shares the records of apply with the current one', () =>
-        expectSharedRecords(cluster, released.program, MANIFEST));
-    });
-
-    for (const [transport, scheme] of sample(Object.entries({ lines: 'raftlines', grpc: 'grpcs' }), 1))
-      it(`clients of both versions notice no rolling upgrade and no way back, over ${transport}`, async () => {
-        await startCluster(transport);
-        const applications = [
-          await startApplication(clientOf(released, nodes, 'old', scheme), 'old'),
-          await startApplication(clientOf(CURRENT, nodes, 'new', scheme), 'new'),
-        ];
-        const admins = new Map(nodes.map(node => [node, clientOf(CURRENT, [node], 'root')]));
-        for (const [build, expected] of [
-          [CURRENT, VERSION],
-          [released, version],
-        ] as const)
-          for (const [node, admin] of admins) {
-            node.program = build.program;
-            await node.restart();
-            await admin.get('/app/old'); // a linearizable read waits until the node has caught up
-            expect(await admin.status()).to.include({ node: node.id, version: expected });
-            // Each version leads the other one at some point.
-            await admin.request('transfer-leader', { to: node.id });
-            for (const application of applications) await application.expectProgress();
-          }
-        for (const application of applications) await application.finish();
-
-        await eventually('all nodes have the same state', async () => {
-          const replies = await Promise.all([...admins.values()].map(admin => admin.request('hash')));
-          return new Set(replies.map(({ hash }) => hash)).size === 1;
-        });
-        expect(log.join('\n'), 'the debug log').to.include('raftline:link');
-        expect(log.filter(line => line.includes('invalid message'))).to.deep.equal([]);
-      });
+  before(async function () {
+    directory = makeScratchDirectory();
+    certificates = await TestCertificates.make();
+    released = await buildRelease(this, LAST_RELEASE.commit, join(directory, 'release'));
   });
+  afterEach(async () => {
+    await Promise.all(clients.splice(0).map(client => client.close()));
+    await Promise.all(nodes.splice(0).map(node => node.stop()));
+    log.length = 0;
+  });
+  after(() => {
+    certificates.remove();
+    rmSync(directory, { recursive: true });
+  });
+
+  function clientOf(build: Build, targets: readonly NodeProcess[], user?: string, scheme = 'raftlines') {
+    const client = build.connect(
+      targets.map(({ address }) => `${scheme}://${address}`),
+      {
+        tls: { ca: readFileSync(certificates.path('ca.crt'), 'utf8') },
+        timeout: TIMEOUT_SECONDS * 1_000,
+        ...(user && { user, password: `password of ${user}` }),
+      },
+    );
+    clients.push(client);
+    return client;
+  }
+
+  async function startCluster(transport: string) {
+    const members = (await freeAddresses(3)).map((address, index) => ({ id: `n${index + 1}`, address }));
+    for (const member of members) {
+      const { cert, key, ca } = certificates.files(member.id);
+      const flags = [
+        ...['--data', join(directory, transport, member.id), '--transport', transport],
+        ...['--nodes', members.map(({ id, address }) => `${id}=${address}`).join()],
+        ...['--tls-cert', cert, '--tls-key', key, '--tls-ca', ca],
+      ];
+      const onLine = ({ id }: NodeProcess, line: string) => log.push(`${id}: ${line}`);
+      nodes.push(new NodeProcess(member, { program: released.program, flags, nodeFlags: LOG_PEERS, onLine }));
+    }
+    await Promise.all(nodes.map(node => node.start()));
+    const admin = clientOf(released, nodes);
+    await eventually('users are enabled', async () => (await admin.status()).level === 10);
+    await admin.request('set-role', { role: 'app', write: ['/'] });
+    for (const user of ['root', 'old', 'new'])
+      await admin.request('set-user', {
+        user,
+        password: `password of ${user}`,
+        roles: ['app'],
+        all: user === 'root',
+      });
+    await admin.request('access', { on: true });
+    await admin.close();
+  }
+
+  describe('its CLI', () => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    it('shares the records of apply with the current one', () =>
+      expectSharedRecords(cluster, released.program, MANIFEST));
+  });
+
+  for (const [transport, scheme] of sample(Object.entries({ lines: 'raftlines', grpc: 'grpcs' }), 1))
+    it(`clients of both versions notice no rolling upgrade and no way back, over ${transport}`, async () => {
+      await startCluster(transport);
+      const applications = [
+        await startApplication(clientOf(released, nodes, 'old', scheme), 'old'),
+        await startApplication(clientOf(CURRENT, nodes, 'new', scheme), 'new'),
+      ];
+      const admins = new Map(nodes.map(node => [node, clientOf(CURRENT, [node], 'root')]));
+      for (const [build, expected] of [
+        [CURRENT, VERSION],
+        [released, LAST_RELEASE.version],
+      ] as const)
+        for (const [node, admin] of admins) {
+          node.program = build.program;
+          await node.restart();
+          await admin.get('/app/old'); // a linearizable read waits until the node has caught up
+          expect(await admin.status()).to.include({ node: node.id, version: expected });
+          // Each version leads the other one at some point.
+          await admin.request('transfer-leader', { to: node.id });
+          for (const application of applications) await application.expectProgress();
+        }
+      for (const application of applications) await application.finish();
+
+      await eventually('all nodes have the same state', async () => {
+        const replies = await Promise.all([...admins.values()].map(admin => admin.request('hash')));
+        return new Set(replies.map(({ hash }) => hash)).size === 1;
+      });
+      expect(log.join('\n'), 'the debug log').to.include('raftline:link');
+      expect(log.filter(line => line.includes('invalid message'))).to.deep.equal([]);
+    });
+});

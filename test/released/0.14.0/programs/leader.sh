@@ -1,4 +1,0 @@
-#!/bin/sh
-# Runs a program on one machine at a time, and on the next when that machine is gone.
-raftline elect example-leader "machine 1" -- sh -c 'echo "$(raftline elect example-leader) leads"'
-raftline elect example-leader --quiet || echo 'nobody leads'

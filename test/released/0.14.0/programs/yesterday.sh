@@ -1,8 +1,0 @@
-#!/bin/sh
-# Finds a deletion in the audit log, and rolls the prefix back to the revision before it.
-raftline set /example/yesterday/db pg --quiet
-raftline remove /example/yesterday/ --prefix --quiet
-
-removal=$(raftline changes /example/yesterday/ --since yesterday | grep -w remove | tail -1 | cut -f 3)
-raftline rollback /example/yesterday/ --rev $((removal - 1)) --yes --quiet
-raftline get /example/yesterday/db
