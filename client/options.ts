@@ -62,8 +62,6 @@ export interface ClientOptions {
    * address has been tried. False (default): it retries until its deadline, so it survives a restart.
    */
   readonly failFast?: boolean | undefined;
-  /** Has no effect. */
-  readonly retryDenied?: boolean | undefined;
   /**
    * Whether to use a client session for exactly-once writes: a write whose reply was lost is retried and deduplicated.
    * Opening the session adds one round trip to the first write; reads need none. Default: true.
@@ -380,7 +378,6 @@ export const OPTION_NAMES: Readonly<Record<keyof AnyOptions, true>> = {
   prev: true,
   progress: true,
   read: true,
-  retryDenied: true,
   rev: true,
   session: true,
   shuffle: true,

@@ -11,7 +11,6 @@ const ENV_VARIABLES: readonly (readonly [names: string, about: string])[] = [
     'RAFTLINE_TLS_CA, RAFTLINE_TLS_CERT, RAFTLINE_TLS_KEY',
     'CA certificate, client certificate and private key.',
   ],
-  ['RAFTLINE_RETRY_DENIED', 'Has no effect.'],
   ['RAFTLINE_IDENTITY', 'The age identity file, unless --identity is given.'],
   ['RAFTLINE_DATA, RAFTLINE_NODES, ...', 'Options of serve.'],
 ];

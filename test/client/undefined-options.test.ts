@@ -34,7 +34,7 @@ const RANGE = unset<raftline.RangeFields>({
 });
 const CLIENT = unset<raftline.ClientOptions>({
   ...{ user: _, password: _, tls: _, identity: _ },
-  ...{ timeout: _, lookup: _, shuffle: _, failFast: _, retryDenied: _, session: _ },
+  ...{ timeout: _, lookup: _, shuffle: _, failFast: _, session: _ },
 });
 unset<raftline.TlsOptions>({ ca: _, cert: _, key: _ });
 

@@ -50,12 +50,6 @@ const IMPORT_FLAGS = {
     about:
       'the documents to read from a YAML or Spring properties file, counted from 1; later ones override earlier ones',
   },
-  exact: { type: 'boolean', about: 'has no effect: an import is always exact' },
-  'keep-order': { type: 'boolean', about: 'has no effect: an import always keeps the order of the names' },
-  'keep-secrets': {
-    type: 'boolean',
-    about: 'has no effect: an import always keeps stored secrets',
-  },
   'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "" instead of null' },
   bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
   prune: { type: 'boolean', about: 'also remove keys that are not in the DIRECTORY or configuration file' },

@@ -34,7 +34,6 @@ const RENDER_FLAGS = {
   },
   watch: { type: 'boolean', about: 'keep running, and write the file again when a key changes' },
   ...SETTLE_FLAG,
-  retry: { type: 'boolean', about: 'has no effect' },
   'keep-last': { type: 'boolean', about: 'keep the last instances of a service that has lost all of them' },
   bytes: { type: 'boolean', about: 'write binary values as raw bytes' },
   check: { type: 'string', value: 'COMMAND', about: 'write the file only if this command accepts it' },

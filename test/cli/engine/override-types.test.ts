@@ -39,7 +39,7 @@ describe(
         async () => {
           for (const [layer, image] of images.entries()) {
             const file = cluster.write('values.json', JSON.stringify({ image }));
-            await cluster.run('import', file, '--exact', '--prefix', LAYERS[layer] as string);
+            await cluster.run('import', file, '--prefix', LAYERS[layer] as string);
           }
           await cluster.run('set', '/canary/image/tag', '1.10');
           const expected = { warnings: '', render: tag, map: tag, any: tag, declared: tag };

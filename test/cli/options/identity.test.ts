@@ -75,7 +75,7 @@ long.describe(
       const file = cluster.write('app.yaml', 'password: second\n');
       for (const args of [
         ['set', '/app/password', 'first', '--if-changed'],
-        ['import', file, '--prefix', '/app/', '--exact'],
+        ['import', file, '--prefix', '/app/'],
         ['promote', '/app/', '/copy/', '--yes'],
       ])
         expect(await runWith(cluster.path('other.key'), args), args[0]).to.include({ status: 0 });

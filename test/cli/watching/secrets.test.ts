@@ -169,7 +169,7 @@ describe('secrets in layers', function () {
   long.it('render finds a secret in JSON that an exact document stores as a string', async () => {
     const file = join(directory, 'app.json');
     writeFileSync(file, JSON.stringify({ login: '{}' }));
-    await cluster.run('import', file, '--prefix', '/prod/', '--exact');
+    await cluster.run('import', file, '--prefix', '/prod/');
     await write({ '/prod/login': JSON.stringify({ password: ours }) });
     const render = (...flags: string[]) => cluster.run('render', '/prod/', ...flags);
     const login = JSON.stringify({ password: 'ours' });

@@ -21,7 +21,6 @@ const RECOVERY_MS = 15_000;
 
 function clearEnvironment(): void {
   delete process.env.RAFTLINE_PASSWORD_FILE;
-  delete process.env.RAFTLINE_RETRY_DENIED;
 }
 
 const codeOf = (error: unknown) => (error as ClientError | undefined)?.code;
@@ -168,17 +167,6 @@ describe(
         }).to.deep.equal({ cache: true, services: true, registration: true });
       },
     );
-
-    it('retryDenied and its variable are accepted, and have no effect', async () => {
-      process.env.RAFTLINE_RETRY_DENIED = '0';
-      const cache = app({ retryDenied: false }).cached('/app/');
-      await cache.ready;
-      await operator.allow();
-      await advance(100);
-      await operator.allow('/app/');
-      await advance(RECOVERY_MS);
-      expect(cache.isCurrent).to.equal(true);
-    });
   }),
 );
 

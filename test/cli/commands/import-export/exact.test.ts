@@ -216,17 +216,6 @@ describe(
         },
       );
 
-      long.it('accepts --exact and --keep-order for any source', async () => {
-        for (const source of [
-          cluster.write('.env', 'A=1'),
-          cluster.write('keys.ndjson', '{"key":"a","value":"1"}'),
-        ])
-          expect(await cluster.run('import', source, '--exact', '--keep-order')).to.include({
-            status: 0,
-            err: '',
-          });
-      });
-
       long.it('refuses an empty file with --prune', async () => {
         await importText('a: 1');
         expect(await importText('# nothing\n', '--prune')).to.include({ status: 2 });

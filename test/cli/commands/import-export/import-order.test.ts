@@ -36,7 +36,7 @@ describe(
 
     it('is that of the export, and importing the file again writes nothing', async () => {
       expect(await namesIn('/p/')).to.equal(ORDER);
-      for (const flags of [[], ['--keep-order'], ['--exact'], ['--prune']])
+      for (const flags of [[], ['--prune']])
         expect(await importText(RULES, '/p/', ...flags)).to.match(/^0 keys imported/);
     });
 

@@ -79,7 +79,7 @@ describe(
       ['--prune', 'size: 1', '--prune'],
     ] as const)
       slow.it(`a secret outlasts ${blank}, with a note that names it`, async () => {
-        await importText('yaml', 'db: {host: pg, password: "1234"}', '--exact');
+        await importText('yaml', 'db: {host: pg, password: "1234"}');
         const file = cluster.write('app.yaml', text);
         expect(await cluster.run('import', file, '--prefix=/p/', ...flags)).to.include({
           status: 0,
@@ -209,7 +209,7 @@ describe(
 
     for (const blank of ['""', 'null'])
       long.it(`warns once that ${blank} creates an empty secret`, async () => {
-        const run = () => importText('yaml', `password: ${blank}`, '--exact');
+        const run = () => importText('yaml', `password: ${blank}`);
         expect(await run()).to.include('creates the empty secret "/p/password"');
         expect(await run()).to.equal('');
       });

@@ -38,7 +38,7 @@ describe(
     long.it('an exact document stays exact in a mirror', async () => {
       const document = { python: '3.10', user: null, labels: {}, routes: { '/api/search': 20 } };
       const file = source.cluster.write('values.json', JSON.stringify(document));
-      await source.cluster.run('import', file, '--prefix', '/app/', '--exact');
+      await source.cluster.run('import', file, '--prefix', '/app/');
       mirror(source, target, { to: '/copy/' });
       const exported = async () => (await target.cluster.run('export', '/copy/', '--format', 'json')).out;
       await eventually('the copy has arrived', async () => (await exported()).includes('search'));

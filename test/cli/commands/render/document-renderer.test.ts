@@ -42,7 +42,7 @@ describe(
           'probe.yaml',
           'key: !!binary AAH/gA==\nname: x\nsteps:\n  - send: !!binary AAH/gA==\n',
         );
-        expect(await cluster.run('import', file, '--prefix', '/prod/', '--exact')).to.include({ status: 0 });
+        expect(await cluster.run('import', file, '--prefix', '/prod/')).to.include({ status: 0 });
         const { out, err } = await cluster.run(...RENDER, '--format', format);
         expect(out).to.include('base64,AAH/gA');
         expect(err)
@@ -190,7 +190,7 @@ describe(
       'an exact import keeps its types under an override, and env and templates show no outline',
       async () => {
         const file = cluster.write('app.yaml', 'python: "3.9"\nuser: null\nlabels: {}\nroutes: {/api: 1}\n');
-        await cluster.run('import', file, '--prefix', '/common/', '--exact');
+        await cluster.run('import', file, '--prefix', '/common/');
         await write({ '/canary/python': '3.10' });
         const { out, err } = await cluster.run(...RENDER, '--format', 'yaml');
         const document = { python: '3.10', user: null, labels: {}, routes: { '/api': 1 } };
@@ -203,7 +203,7 @@ describe(
 
     it('env drops what an exact null removes, and warns of a variable that the document lacks', async () => {
       await write({ '/common/proxy/host': 'dev', '/common/db/host': 'old' });
-      await cluster.run('import', cluster.write('a.yaml', 'proxy: null\n'), '--prefix', '/prod/', '--exact');
+      await cluster.run('import', cluster.write('a.yaml', 'proxy: null\n'), '--prefix', '/prod/');
       const env = () => cluster.run('env', ...RENDER.slice(1));
       expect(await env()).to.deep.equal({ status: 0, out: 'DB_HOST=old\n', err: '' });
       await write({ '/canary/db': 'off' });

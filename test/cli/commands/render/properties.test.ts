@@ -147,8 +147,7 @@ describe(
       for (const [index, text] of layers.entries()) {
         const isYaml = text.startsWith('shop:');
         const file = cluster.write(`${name}-${index}.${isYaml ? 'yaml' : 'properties'}`, `${text}\n`);
-        const flags = ['--prefix', prefixes[index] as string, ...(isYaml ? ['--exact'] : [])];
-        const { status, err } = await cluster.run('import', file, ...flags);
+        const { status, err } = await cluster.run('import', file, '--prefix', prefixes[index] as string);
         // Spring ignores a dot before a bracket, but the import cannot know who will read the file.
         expect({ status, hasWarning: err !== '' }, err).to.deep.equal({
           status: 0,
@@ -253,7 +252,7 @@ describe(
       'a map key in quotes keeps its brackets in an exact import, under an override, and in JSON',
       async () => {
         const file = cluster.write('a.yaml', `shop: {'"a"': 1, '"b"': {x: 2}, '"c': {'d"': 3}}`);
-        await cluster.run('import', file, '--prefix', '/app/', '--exact');
+        await cluster.run('import', file, '--prefix', '/app/');
         const values = { 'shop/"a"': '4', 'shop/"b"/y': '5', 'shop/"new"': '6', json: '{"\\"e\\"":7}' };
         for (const [path, value] of Object.entries(values)) await cluster.run('set', `/prod/${path}`, value);
         const { out } = await cluster.run('render', '/app/', '/prod/', '--format', 'properties');
@@ -291,7 +290,7 @@ describe(
         const [rendered = ''] = (await renderApp()).split('=');
         expect(err).to.include(`(line 1), such as ${quoteIfNeeded(name)} as ${quoteIfNeeded(rendered)}, `);
         await cluster.run('remove', '/app/', '--prefix');
-        await cluster.run('import', cluster.write('a.yaml', `'${name}': 1`), '--prefix', '/app/', '--exact');
+        await cluster.run('import', cluster.write('a.yaml', `'${name}': 1`), '--prefix', '/app/');
         expect(await renderApp()).to.equal(`${name}=1\n`);
       });
 

@@ -73,11 +73,6 @@ describe(
         expect(read('out')).to.equal('2');
       });
 
-      it('--retry is accepted, also without a hook or --watch', async () => {
-        const { status } = await cluster.run('render', cluster.write('t.liquid', TEMPLATE), '--retry');
-        expect(status).to.equal(0);
-      });
-
       slow.it('--then runs for the written file although a later rendering fails', async () => {
         render(TEMPLATE, '--then', `${hook()} && cp out loaded`);
         await advance(500);

@@ -41,7 +41,7 @@ describe(
         await createToken('1234', [recipient], true),
       ];
       const file = cluster.write('app.yaml', `db: {password: ${inKey}}\nusers: [{password: ${inList}}]`);
-      const run = () => cluster.run('import', file, '--prefix=/p/', '--exact');
+      const run = () => cluster.run('import', file, '--prefix=/p/');
       expect(await run()).to.include({ status: 0, err: '' });
       expect(await read('/p/db/password')).to.equal('1234');
       expect(await read('/p/users')).to.equal('[{"password":"1234"}]');

@@ -44,22 +44,20 @@ describe('the rules about secrets in commands', function () {
     return cluster.run('edit', ...args, '--identity', identity);
   }
 
-  it('import keeps an encrypted secret, and accepts --keep-secrets', async () => {
-    const values = (...flags: string[]) =>
-      importText('values.yaml', 'replicas: 2\nauth: {password: ""}', '--exact', ...flags);
+  it('import keeps an encrypted secret', async () => {
+    const values = () => importText('values.yaml', 'replicas: 2\nauth: {password: ""}');
     expect((await values()).err).to.include('creates the empty secret');
     expect(await values()).to.include({ status: 0, err: '' });
     await client.set('/p/auth/password', 'hunter2');
-    for (const flags of [[], ['--keep-secrets']])
-      expect(await values(...flags)).to.include({
-        out: '0 keys imported, 4 keys unchanged\n',
-        err: 'raftline: import: the stored secret stays in "/p/auth/password"\n',
-      });
+    expect(await values()).to.include({
+      out: '0 keys imported, 4 keys unchanged\n',
+      err: 'raftline: import: the stored secret stays in "/p/auth/password"\n',
+    });
     expect(await plainAt('/p/auth/password')).to.equal('hunter2');
   });
 
   long.it('import keeps a secret and its type when its whole section is pruned', async () => {
-    await importText('values.yaml', 'size: 1\nauth: {password: "1234", user: x}', '--exact');
+    await importText('values.yaml', 'size: 1\nauth: {password: "1234", user: x}');
     expect(await importText('values.yaml', 'size: 1', '--prune', '--quiet')).to.include({
       status: 0,
       err: '',

@@ -133,7 +133,6 @@ describe('encrypted values in commands', function () {
       file('app.json', JSON.stringify(document)),
       '--prefix',
       '/prod/',
-      '--exact',
       '--identity',
       key,
     ];
@@ -170,13 +169,11 @@ describe('encrypted values in commands', function () {
         '/prod/',
         ...flags,
       );
-    for (const flags of [[], ['--exact']]) {
-      const rev = await revision();
-      const { status, err } = await importOf('hunter2', ...flags);
-      expect([status, await revision()]).to.deep.equal([2, rev]);
-      expect(err).to.include('minLength').and.not.include('hunter2');
-      expect(await importOf('12345678', ...flags)).to.include({ status: 0 });
-    }
+    const rev = await revision();
+    const { status, err } = await importOf('hunter2');
+    expect([status, await revision()]).to.deep.equal([2, rev]);
+    expect(err).to.include('minLength').and.not.include('hunter2');
+    expect(await importOf('12345678')).to.include({ status: 0 });
   });
 
   long.it('edit shows plain text with an identity, and writes only what has changed', async () => {
@@ -265,7 +262,7 @@ describe('encrypted values in commands', function () {
     await run('set', '/prod/mail', '{"host":"prod"}');
     for (const db of ['{"password":null}', 'null']) {
       const source = file('stage.json', `{"db":${db},"mail":null}`);
-      await run('import', source, '--prefix', '/stage/', '--exact', '--prune');
+      await run('import', source, '--prefix', '/stage/', '--prune');
       const { err } = await cluster.run('promote', '/stage/', '/prod/');
       expect(await decrypted('/prod/db/password')).to.equal('hunter2');
       expect(await stored('/prod/mail')).to.equal('{"host":"prod"}');
@@ -338,7 +335,7 @@ describe('encrypted values in commands', function () {
     async () => {
       await run('set', '/prod/tls', '{"key":"hunter2","port":1}');
       const source = file('tls.yaml', 'tls: {port: 2}');
-      const { err } = await cluster.run('import', source, '--prefix', '/prod/', '--exact');
+      const { err } = await cluster.run('import', source, '--prefix', '/prod/');
       expect(await decrypted('/prod/tls')).to.equal('{"key":"hunter2","port":1}');
       expect(err).to.match(/warning: .*\/prod\/tls.* hides/);
     },
