@@ -21,8 +21,6 @@ export interface Handshake {
   readonly since?: number | undefined;
   /** The caller's `--leader-priority`; 0 if absent. */
   readonly priority?: number;
-  /** Only 0.13.0 and 0.14.0 read this. Without it, they would renew most leases of a large fleet through the log. */
-  readonly manyLeases?: true;
   /** A random id that changes when the caller restarts. The reply has that of the called node. */
   readonly incarnation?: string;
   /** Set on the caller's second connection, which carries only control traffic (see `Link`). */

@@ -286,7 +286,6 @@ export class Peers<Message> implements Transport<Message> {
     const fields = { op: 'peer', protocol: 1, cluster, from, to: peer.id, level: MAX_FEATURE_LEVEL } as const;
     const base: Handshake = {
       ...fields,
-      manyLeases: true,
       incarnation: this.#incarnation,
       ...(founder !== undefined && { founder }),
       ...(priority > 0 && { priority }),
@@ -451,12 +450,11 @@ export class Peers<Message> implements Transport<Message> {
     };
     // Replies that the peer sent while its connection was down are lost, so the listener must resend.
     this.#listener.onLinkUp(from);
-    const { level, passwords } = this.#options;
+    const { level } = this.#options;
     const welcome = {
       ...outcome,
       incarnation: this.#incarnation,
       ...(level && { control: true }),
-      ...(passwords && { passwords: true }), // 0.13.0 and 0.14.0 share none without it
     };
     const accepts = () => {
       main.frameCount += 1;

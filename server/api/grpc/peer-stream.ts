@@ -259,8 +259,8 @@ export class IncomingCall implements PeerConnection {
       this.#reject(outcome);
       return;
     }
-    const { node, cluster, protocol, incarnation, control, passwords, statement, mac } = outcome;
-    const welcome = { node, cluster, protocol, incarnation, control, passwords, statement, mac };
+    const { node, cluster, protocol, incarnation, control, statement, mac } = outcome;
+    const welcome = { node, cluster, protocol, incarnation, control, statement, mac };
     this.#session = session;
     this.#connection.becomePeer();
     // The handshake reply (`welcome`) must precede any queued messages.
