@@ -95,11 +95,15 @@ export function createComponents(context: ReplicaContext, options: ComponentOpti
   const leaderEntries = new LeaderEntries(context, time, featureLevel, failedLogins, renewals, newTokenKey);
   const applier = new Applier(context, { time, renewals, watches, writes, forwarding }, onApplied);
 
+  let wasUnstarted = false;
+
   function onApplied(entry: Entry): void {
     if (entry.index === consistency.awaitedIndex) consistency.captureHash();
     compaction.onApplied(entry);
     const { command } = entry;
-    if (command === null || (isCommand(command) && command.op === 'upgrade') || store.hasUnsavedStart) {
+    const hasStarted = wasUnstarted && !store.isUnstarted;
+    wasUnstarted = store.isUnstarted;
+    if (command === null || (isCommand(command) && command.op === 'upgrade') || hasStarted) {
       // The level rises before the origin is chosen, so a client that knows its cluster also sees that level.
       leaderEntries.propose();
       scheduleReadyCycle(); // writes have been waiting for this entry

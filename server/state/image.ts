@@ -43,9 +43,8 @@ import { runToCompletion } from './work.ts';
  *    the entry of its last event in the image.
  *    `history` has `deletions` if the `DeletionSummary` reaches back further than the history. Otherwise a reader
  *    rebuilds the summary from the events. Versions before 0.13.0 ignore that field, and do not write it.
- *    `history` has `skips` if there are `SkippedRevisions`. Version 0.14.0 ignores that field, and needs consecutive
- *    revisions. So the empty revision after a skip has the first skipped number, and a second `history` record follows
- *    it, at which 0.14.0 begins its history anew.
+ *    `history` has `skips` if there are `SkippedRevisions`. The empty revision after a skip has the first skipped
+ *    number. In an image of 0.15.0, a second `history` record follows it, which a reader ignores.
  */
 export function* serializeStore(
   store: Store,
@@ -101,7 +100,6 @@ export function* serializeStore(
     yield includeAuditLog && attribution !== previousAttribution
       ? { revision: lastRev + 1, ...attribution, anonymous: isAnonymous || undefined }
       : { revision: lastRev + 1 };
-    if (historyRev > lastRev + 1) yield { history: historyRev - 1, ...auditFields, date: attribution.date };
     previousAttribution = attribution;
     for (const { key, entry, prev } of history.at(historyRev) ?? []) {
       if (entry === undefined) yield { removed: key };
@@ -268,7 +266,7 @@ export class ImageReader {
         this.#readResult(content);
         return;
       case 'history':
-        // A record among the revisions is only for version 0.14.0.
+        // Version 0.15.0 has repeated this record at each skip.
         if (this.#revision === undefined) this.#beginHistory(parseCount(content), record as HistoryHeader);
         return;
       case 'revision':

@@ -59,7 +59,6 @@ export function startNewCluster(store: Store, date: number): void {
   leases.restoreLastId(Math.max(leases.lastId, start));
   sessions.restoreLastId(Math.max(sessions.lastId, start));
   store.isUnstarted = false;
-  store.hasUnsavedStart = true;
 }
 
 /** Keys keep their `create` and `mod`. So the last twelve digits must stay, which `wasWrittenBy` compares with those. */

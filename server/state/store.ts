@@ -100,8 +100,6 @@ export class Store {
   ancestors: readonly string[] = [];
   /** True from a restore or recovery until the first `time` entry (see `new-cluster.ts`). No client is served meanwhile. */
   isUnstarted = false;
-  /** Whether this node has applied that entry since its last snapshot. Not replicated. */
-  hasUnsavedStart = false;
   /**
    * The secret that signs auth tokens. Backups omit it, so it is not hashed. A successor cluster gets its own, since it
    * may give a login id to another user.

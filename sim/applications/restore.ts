@@ -11,7 +11,6 @@ import type { Run } from './run.ts';
 import { ROOT_LOGIN } from './run.ts';
 
 const RISING_NUMBERS = 'revisions and lease ids rise through a second restore';
-const FIRST_SNAPSHOT = 'a restored member replaces the snapshot that earlier versions refuse';
 
 const BACKUP_TIMEOUT_MS = 20_000;
 const START_TIMEOUT_MS = 20_000;
@@ -87,21 +86,18 @@ async function replaceCluster(
   await Promise.all(members.map(machine => startRestored(run, machine)));
 }
 
-/** Starts a member, and waits until it has replaced the snapshot of the restore. */
+/** Starts a member, which may crash right after its skip, and must then repeat it from its log. */
 async function startRestored(run: Run, machine: Machine): Promise<void> {
   await machine.start();
   const restored = machine.view;
-  const hasOldSnapshot = () => machine.view?.log?.snapshot === restored?.log?.snapshot;
-  if (run.rng.chance(CRASH_SHARE)) {
-    const deadline = run.now + START_TIMEOUT_MS;
-    while (machine.view?.rev === restored?.rev && run.now < deadline) await run.sleep(0.25);
-    if (hasOldSnapshot()) run.count('crash before the first snapshot', machine.options.id);
-    const { isHealthy } = run;
-    await machine.suffer(run.rng.pick(['node kill', 'power loss']), () => run.sleep(run.rng.below(500)), []);
-    run.isHealthy ||= isHealthy;
-  }
-  const unmet = () => (hasOldSnapshot() ? [machine.options.id] : []);
-  await run.expectWithin(START_TIMEOUT_MS, FIRST_SNAPSHOT, unmet);
+  if (!run.rng.chance(CRASH_SHARE)) return;
+  const deadline = run.now + START_TIMEOUT_MS;
+  while (machine.view?.rev === restored?.rev && run.now < deadline) await run.sleep(0.25);
+  if (machine.view?.log?.snapshot === restored?.log?.snapshot)
+    run.count('crash before the first snapshot', machine.options.id);
+  const { isHealthy } = run;
+  await machine.suffer(run.rng.pick(['node kill', 'power loss']), () => run.sleep(run.rng.below(500)), []);
+  run.isHealthy ||= isHealthy;
 }
 
 async function issueNumbers(

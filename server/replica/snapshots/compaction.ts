@@ -186,8 +186,7 @@ export class Compaction {
     const isDue =
       this.#entriesSinceSnapshot >= this.#limits.entries ||
       this.#bytesSinceSnapshot >= this.#thresholdBytes ||
-      this.#isSnapshotCorrupt ||
-      this.#context.store.hasUnsavedStart; // version 0.14.0 cannot open the snapshot of a restore
+      this.#isSnapshotCorrupt;
     if (this.#queuedRequests.length > 0 || (isDue && this.#clock.now() >= this.#nextAttemptAt))
       this.#startSnapshot();
   }
@@ -236,7 +235,6 @@ export class Compaction {
     this.#context.memory.snapshot = 'writing';
     this.#entriesSinceSnapshot = 0;
     this.#bytesSinceSnapshot = 0;
-    this.#context.store.hasUnsavedStart = false;
     const startedAt = this.#clock.now();
     const frozen = new FrozenStore(this.#context.store);
     const onShortHeap = (): void => {

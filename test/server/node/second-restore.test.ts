@@ -5,7 +5,6 @@ import type { Client } from '../../../client/client.ts';
 import { REAL_FILE_SYSTEM } from '../../../server/disk/file-system.ts';
 import { decodeRecord } from '../../../server/disk/record.ts';
 import { listSnapshots } from '../../../server/disk/snapshot-files.ts';
-import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
 import { runInProcess } from '../../shared/program.ts';
 import { advance, date, simulated } from '../../shared/simulated.ts';
@@ -90,18 +89,19 @@ describe(
       for (const reply of replies) expect(reply.rev).to.be.above(fence);
     });
 
-    long.it('replaces the snapshot that 0.14.0 refuses, also at a member that starts late', async () => {
-      const client = await restore(['n1', 'n2']);
-      const { rev } = await client.set('/p/a', '3');
-      expect(formatOfNewestSnapshot('n3')).to.equal(11);
-      await cluster.node('n3').start();
-      await eventually('all snapshots are replaced', () =>
-        IDS.every(id => formatOfNewestSnapshot(id) === 10),
-      );
-      await cluster.node('n3').restart();
-      expect(await cluster.request('n3', { op: 'get', key: '/p/a' })).to.include({ value: '3', rev });
-      expect(await cluster.status('n3')).to.include({ level: 10 });
-    });
+    long.it(
+      'skips alike at a member that starts late, and at one that restarts from the unstarted snapshot',
+      async () => {
+        const client = await restore(['n1', 'n2']);
+        const { rev } = await client.set('/p/a', '3');
+        await cluster.node('n3').start();
+        expect(await cluster.request('n3', { op: 'get', key: '/p/a' })).to.include({ value: '3', rev });
+        expect(formatOfNewestSnapshot('n3')).to.equal(11);
+        await cluster.node('n3').restart();
+        expect(await cluster.request('n3', { op: 'get', key: '/p/a' })).to.include({ value: '3', rev });
+        expect(await cluster.status('n3')).to.include({ level: 10 });
+      },
+    );
 
     long.it('keeps the keys and the history of the backup, and can roll back to it', async () => {
       await (await restore()).close();

@@ -9,10 +9,14 @@ import { slow } from '../../shared/long.ts';
 const MS_PER_DAY = 86_400_000;
 const NOON = Date.UTC(2026, 0, 11, 12);
 
-function reload(store: Store): Store {
+function load(records: Iterable<unknown>): Store {
   const reader = new ImageReader();
-  for (const record of serializeStore(store, true)) reader.addRecord(JSON.parse(JSON.stringify(record)));
+  for (const record of records) reader.addRecord(JSON.parse(JSON.stringify(record)));
   return reader.finish();
+}
+
+function reload(store: Store): Store {
+  return load(serializeStore(store, true));
 }
 
 function backupWithOneKey(): Store {
@@ -73,17 +77,20 @@ describe('the start of a restored cluster', () => {
     },
   );
 
-  it('keeps the history through a snapshot, with a second history record at each skip', () => {
+  it('keeps the history through a snapshot, also one with the second history record of 0.15.0', () => {
     const first = restoreAt(backupWithOneKey(), NOON);
     apply(first, { op: 'set', key: '/a', value: '2' });
     const store = restoreAt(first, NOON);
     apply(store, { op: 'set', key: '/a', value: '3' });
-    const records = [...serializeStore(store, true)] as { readonly history?: number }[];
+    const records = [...serializeStore(store, true)] as { readonly revision?: number }[];
     expect([...serializeStore(reload(store), true)]).to.deep.equal(records);
-    const { compacted, skipped } = store.history;
-    expect(records.flatMap(({ history }) => history ?? [])).to.deep.equal([
-      compacted,
-      ...skipped.skips.map(([, next]) => next - 1),
-    ]);
+
+    const skips = new Map(store.history.skipped.skips.map(([last, next]) => [last + 1, next]));
+    const released = records.flatMap(record => {
+      const next = skips.get(record.revision ?? 0);
+      return next === undefined ? [record] : [record, { history: next - 1 }];
+    });
+    expect(released).to.have.length(records.length + 2);
+    expect([...serializeStore(load(released), true)]).to.deep.equal(records);
   });
 });

@@ -161,14 +161,8 @@ describe('encrypted values in commands', function () {
     const password = { type: 'string', minLength: 8 };
     const schema = { properties: { db: { properties: { password }, required: ['password'] } } };
     await cluster.client().setPolicy('/prod/', { schema });
-    const importOf = (text: string, ...flags: string[]) =>
-      cluster.run(
-        'import',
-        file('db.yaml', `db: {host: pg, password: "${text}"}`),
-        '--prefix',
-        '/prod/',
-        ...flags,
-      );
+    const importOf = (text: string) =>
+      cluster.run('import', file('db.yaml', `db: {host: pg, password: "${text}"}`), '--prefix', '/prod/');
     const rev = await revision();
     const { status, err } = await importOf('hunter2');
     expect([status, await revision()]).to.deep.equal([2, rev]);
