@@ -37,8 +37,8 @@
 #
 # Make the same changes in your copy of this file, or the next `kubectl apply` undoes them.
 #
-# To restore a backup, delete all pods and THEIR DATA, and start idle pods on new volumes. Restore the same file into each
-# of them, and start the nodes (docs/guides/backup-and-restore.md):
+# To restore a backup, first update it (docs/guides/backup-and-restore.md). Then delete all pods and THEIR DATA, and start
+# idle pods on new volumes. Restore the same file into each of them, and start the nodes:
 #
 #   raftline backup --check all.ndjson.gz
 #   kubectl scale statefulset/raftline --replicas 0

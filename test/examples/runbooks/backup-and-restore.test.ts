@@ -1,8 +1,11 @@
+import { writeFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { formatLocalTime } from '../../../cli/program/times.ts';
+import { connect } from '../../../client/client.ts';
+import { eventually } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
 import { advance, date, simulated } from '../../shared/simulated.ts';
-import { Deployment } from './deployment.ts';
+import { ADMIN, Deployment } from './deployment.ts';
 import type { Machine } from './machine.ts';
 import { NODES, Runbook } from './runbook.ts';
 import { ScheduledBackups } from './scheduled-backups.ts';
@@ -29,17 +32,53 @@ long.describe(
       await n1.run('raftline set /app/db mysql');
     }
 
-    it('a restored cluster has the keys and the users of the backup', async () => {
-      await backUpThenChange();
-      const restore = new Runbook(GUIDE, 'Restore a cluster').next({ '…': NODES });
-      for (const machine of site.founders) await machine.wipe();
+    async function restoreCluster(file: string): Promise<void> {
+      const restore = new Runbook(GUIDE, 'Restore a cluster').next({ '…': NODES, 'all.ndjson.gz': file });
       for (const [index, machine] of site.founders.entries())
         expect(await machine.run(restore.replace('--id n1', `--id n${index + 1}`))).to.match(
-          /revision 1\d{12} /,
+          /revision \d{13,} /,
         );
       for (const machine of site.founders) await machine.start();
       await site.expectCluster([1, 2, 3]);
+    }
+
+    it('a restored cluster has the keys and the users of the backup', async () => {
+      await backUpThenChange();
+      for (const machine of site.founders) await machine.wipe();
+      await restoreCluster('all.ndjson.gz');
       expect(await n1.run('raftline users')).to.match(/^me\t/);
+    });
+
+    it('a running application never sees a retired password if the backup is updated first', async () => {
+      writeFileSync('raftline.yaml', 'layers:\n  /shop/: { file: shop.yaml }\n');
+      writeFileSync('shop.yaml', 'password: retired\n');
+      await n1.run('raftline apply; raftline backup all.ndjson.gz');
+      writeFileSync('shop.yaml', 'password: current\n');
+      await n1.run('raftline apply');
+
+      const addresses = site.founders.map(({ address }) => address);
+      const login = { user: ADMIN.RAFTLINE_USER, password: ADMIN.RAFTLINE_PASSWORD };
+      await using client = site
+        .machine(9)
+        .createHost()
+        .adopt(() => connect(addresses, login));
+      const cache = client.cached('/shop/');
+      await cache.ready;
+      const seen = new Set([cache.get('/shop/password')]);
+      cache.onChange(() => seen.add(cache.get('/shop/password')));
+      for (const machine of site.founders) await machine.wipe();
+
+      await Runbook.follow([GUIDE, 'Update a backup'], async steps => {
+        const spare = site.machine(4);
+        await spare.run(steps.next());
+        await spare.start(steps.next());
+        for (let step = 0; step < 3; step++) await spare.run(steps.next());
+        await spare.stop();
+      });
+      await restoreCluster('updated.ndjson.gz');
+      await n1.run('raftline set /shop/restored yes');
+      await eventually('the application follows the new cluster', () => cache.get('/shop/restored'), 20_000);
+      expect([...seen]).to.deep.equal(['current']);
     });
 
     it('the cron job takes a backup with its own user', async () => {
