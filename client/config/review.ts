@@ -61,7 +61,7 @@ export function judge(kind: ChangeKind, findings: readonly Finding[], isConfirme
   return having('warn', 'note');
 }
 
-/** The one exception: the records, locks and bases of `apply`, and the plain keys that an import prunes. */
+/** The one exception: the records and locks of `apply`, and the plain keys that an import prunes. */
 export function exemptFromReview(write: Write): ReviewedWrite {
   return write as ReviewedWrite;
 }

@@ -1,9 +1,9 @@
 /* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
 
-import { baseKeyOf, isBaseKey } from '../../../config/document/base.ts';
+import { baseKeyOf, formatBase, isBaseKey } from '../../../config/document/base.ts';
 import { EMPTY_OUTLINE, outlineKeyOf } from '../../../config/document/outline.ts';
 import type { JsonParser } from '../../../config/document/tree.ts';
-import type { Plan, Target, Write } from '../../../config/engine/plan.ts';
+import type { Plan, Target, Version, Write } from '../../../config/engine/plan.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
 import { lockKeyOf, provenanceKeyOf, recordKeyOf } from '../../config/layer-records.ts';
@@ -13,7 +13,6 @@ import type { ReplyTo } from '../../connection/call.ts';
 import { backOff } from '../../context/context.ts';
 import { localError } from '../../errors.ts';
 import type { Entry } from '../../results.ts';
-import { planBaseWrites } from './base-writes.ts';
 import { LayerSource, type ProvenanceConflict } from './layer-source.ts';
 import {
   BASE_PATH,
@@ -152,14 +151,10 @@ function planLayer<Layer extends WantedLayer>(
     ...target.policies.filter(other => other !== storedPolicy),
     { ...policy, sensitive: storedPolicy?.sensitive },
   ];
-  const values = new Map([...layer.values].map(([key, value]) => [key, { value }]));
-  // Readers take a layer without any key for a missing one.
-  if (values.size === 0 && !removal) values.set(outlineKeyOf(prefix), { value: EMPTY_OUTLINE });
+  const hasBaseKey = target.entries.has(baseKeyOf(prefix));
+  const values = removal ? new Map() : wantedValuesOf(layer, hasBaseKey);
   const planned = review({ ...target, policies }, { kind: 'apply', values, removes: isInLayer });
-  const writes = [
-    ...planBaseWrites(layer, target.entries, isInLayer),
-    ...planned.writes.filter(({ key }) => isInLayer(key) && !isBaseKey(key)),
-  ];
+  const writes = planned.writes.filter(({ key }) => isInLayer(key));
 
   const texts = new Map<string, string>();
   for (const [key, { value, lease }] of target.entries)
@@ -176,21 +171,30 @@ function planLayer<Layer extends WantedLayer>(
   const changes = changesBetween({ ...stored, settings }, wanted);
   const roles = { changed: changedRolesOf(writes, changes), drifted: unrecordedRolesOf(record, stored) };
   const drift = driftOf(record, stored, wanted);
-  // `remove --prefix` takes the base's key with it, and nobody means that as a change of the base.
-  const lacksBaseKey = !target.entries.has(baseKeyOf(prefix));
   return {
     ...planned,
     writes,
     layer,
     storedSettings: stored.settings,
     changes,
-    drift: { ...drift, members: drift.members.filter(({ path }) => !(lacksBaseKey && path === BASE_PATH)) },
+    // `remove --prefix` takes the base's key with it, and nobody means that as a change of the base.
+    drift: { ...drift, members: drift.members.filter(({ path }) => hasBaseKey || path !== BASE_PATH) },
     appliedRev: record.mod,
     ...(removal
       ? planRecordRemoval(storedLayer, source)
       : planRecord(storedLayer, source, layer, wanted, roles)),
     noOtherRun: { key: record.key, to: `${lockKeyOf(prefix)}\0`, is: '<', mod: rev + 1 },
   };
+}
+
+function wantedValuesOf({ prefix, bases, values }: WantedLayer, hasBaseKey: boolean): Map<string, Version> {
+  const wanted = new Map([...values].map(([key, value]) => [key, { value }]));
+  // Readers take a layer without any key for a missing one.
+  if (wanted.size === 0) wanted.set(outlineKeyOf(prefix), { value: EMPTY_OUTLINE });
+  // A running reader takes a base's key that vanishes for an accident, so a base that is dropped leaves `{}`.
+  if (bases.length > 0 || hasBaseKey)
+    wanted.set(baseKeyOf(prefix), { value: formatBase(prefix, bases.at(-1)?.prefix) });
+  return wanted;
 }
 
 /** The roles of the files that a change comes from. It is the manifest that names a base, and adds or removes a schema. */

@@ -184,7 +184,7 @@ describe(
     long.it('sets no policy if the data is too large for one revision', async () => {
       const text = `size: 1\nblob: ${'x'.repeat(600_000)}`;
       repo.write({ 'common.yaml': text, 'prod.yaml': text });
-      await expectStop(2, 'prod.yaml: with 3 changed keys here, the change exceeds');
+      await expectStop(2, 'prod.yaml: with 4 changed keys here, the change exceeds');
     });
 
     long.it('sets no policy if the policy of another prefix rejects the data', async () => {
