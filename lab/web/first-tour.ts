@@ -259,7 +259,7 @@ export const ELECTION_TOURS: Readonly<Record<Election, Tour>> = {
           correctIndex: 0,
         },
         pace: ELECTION_PACE,
-        commands: ({ leader, followers }) => [leader, ...followers].map(id => `delay ${id} 0`),
+        commands: ({ majority }) => majority.map(id => `delay ${id} 0`),
         until: scene => leaderOf(scene) !== undefined && scene.delays.size === 0,
         outcome:
           'The votes can split again, but sooner or later one computer is far enough ahead of the others. This one got at least three votes, with its own, and leads a new term.',

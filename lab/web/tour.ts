@@ -2,6 +2,7 @@ import type { Scene, SceneNode, SceneReply } from './sandbox/scene.ts';
 
 /** The roles of the nodes at the start of a step, from which the step builds its commands. */
 export interface NodeRoles {
+  /** While no node leads, this is the word `leader`, for which the lab refuses a command. */
   readonly leader: string;
   /** The nodes that run and do not lead. */
   readonly followers: readonly string[];
@@ -76,7 +77,7 @@ export const leaderOf = (scene: Scene) => [...scene.leaders].sort((a, b) => b.te
 
 export function rolesOf(scene: Scene): NodeRoles {
   const nodes = [...scene.nodes.values()];
-  const leader = leaderOf(scene)?.id ?? runningNodes(scene)[0]?.id ?? '';
+  const leader = leaderOf(scene)?.id ?? 'leader';
   const followers = runningNodes(scene).flatMap(({ id }) => (id === leader ? [] : [id]));
   const idsOf = (subset: readonly SceneNode[]) => subset.map(({ id }) => id);
   return {

@@ -1,5 +1,4 @@
-import { Sandbox } from './sandbox/sandbox.ts';
-import type { Scene, SceneSource } from './sandbox/scene.ts';
+import { type Bookmark, Sandbox } from './sandbox/sandbox.ts';
 import { type Baseline, captureBaseline, rolesOf, type Table, type Tour } from './tour.ts';
 
 const CLUSTER_SIZE = 5;
@@ -20,38 +19,90 @@ export function clusterFor(
     cluster.goTo(cluster.scene.now + HEAD_START_MS);
   for (const line of setup) void cluster.execute(line);
   if (setup.length > 0) cluster.goTo(cluster.scene.now + HEAD_START_MS);
+  // A command at an earlier time would undo the setup.
+  cluster.start = cluster.scene.now;
   return cluster;
 }
 
+/** The controls of the page that a tour operates. */
+export interface TourControls {
+  /** Executes a command. */
+  run(line: string): unknown;
+  isStopped: boolean;
+}
+
+/** A position in a tour, and the moment of the cluster's history at which the tour reached it. */
+interface Milestone {
+  readonly stepIndex: number;
+  readonly phase: 'to do' | 'waiting' | 'seen';
+  readonly bookmark: Bookmark;
+  readonly baseline: Baseline;
+}
+
+/**
+ * The reader's position in a tour. It is the latest milestone that is still part of the cluster's history. So a rewind only
+ * shows an earlier moment, but a command at that moment takes the tour back to it.
+ */
 export class TourProgress {
   readonly tour: Tour;
   /** Whether the steps are replayed automatically at the next stage, to show that it solves the problem. */
   readonly isNextStage: boolean;
-  /** The index of the current step. After the last step, the tour shows its explanation. */
-  stepIndex = 0;
-  phase: 'to do' | 'waiting' | 'seen' = 'to do';
-  /** The index of the answer that the reader has chosen for this step. */
-  guess: number | undefined;
-  readonly #source: SceneSource;
-  readonly #run: (line: string) => unknown;
-  /** The cluster state at the start of the tour, and at the start of the current step. */
-  readonly #tourBaseline: Baseline;
-  #stepBaseline: Baseline;
+  readonly #cluster: Sandbox;
+  readonly #controls: TourControls;
+  readonly #start: Milestone;
+  readonly #milestones: Milestone[] = [];
+  /** The reader's answers, by the index of their step. */
+  readonly #guesses = new Map<number, number>();
 
-  /** `run` executes a command. */
-  constructor(tour: Tour, source: SceneSource, run: (line: string) => unknown, isNextStage = false) {
+  constructor(tour: Tour, cluster: Sandbox, controls: TourControls, isNextStage = false) {
     this.tour = tour;
-    this.#source = source;
-    this.#run = run;
+    this.#cluster = cluster;
+    this.#controls = controls;
     this.isNextStage = isNextStage;
-    this.#tourBaseline = captureBaseline(source.scene);
-    this.#stepBaseline = this.#tourBaseline;
-    if (isNextStage) this.runStep();
+    this.#start = this.#addMilestone(0, 'to do');
+    if (isNextStage) this.#runCommands();
+  }
+
+  #addMilestone(
+    stepIndex: number,
+    phase: Milestone['phase'],
+    bookmark = this.#cluster.createBookmark(),
+  ): Milestone {
+    const milestone = { stepIndex, phase, bookmark, baseline: captureBaseline(this.#cluster.scene) };
+    this.#milestones.push(milestone);
+    return milestone;
+  }
+
+  get #position(): Milestone {
+    return this.#milestones.findLast(({ bookmark }) => this.#cluster.hasBookmark(bookmark)) ?? this.#start;
+  }
+
+  /** The index of the current step. After the last step, the tour shows its explanation. */
+  get stepIndex(): number {
+    return this.#position.stepIndex;
+  }
+
+  get phase(): Milestone['phase'] {
+    return this.#position.phase;
+  }
+
+  /** Whether the picture shows a moment before the one that the current text describes. */
+  get isRewound(): boolean {
+    return this.#cluster.scene.now < this.#position.bookmark.at;
+  }
+
+  /** The index of the answer that the reader has chosen for this step. */
+  get guess(): number | undefined {
+    return this.#guesses.get(this.stepIndex);
+  }
+
+  answer(guess: number): void {
+    this.#guesses.set(this.stepIndex, guess);
   }
 
   /** The commands of the current step, for the cluster as it is now. */
-  commands(scene: Scene): readonly string[] {
-    return this.tour.steps[this.stepIndex]?.commands(rolesOf(scene)) ?? [];
+  get commands(): readonly string[] {
+    return this.tour.steps[this.stepIndex]?.commands(rolesOf(this.#cluster.scene)) ?? [];
   }
 
   /** The panes that the current text refers to. Undefined after the last tour, when all controls are shown. */
@@ -69,38 +120,58 @@ export class TourProgress {
     return this.guess !== undefined;
   }
 
-  /** Runs the step's commands. A step can be rerun if the user has disturbed the cluster meanwhile. */
+  /** After a rewind, goes forward to the moment that the current text describes. */
+  catchUp(): void {
+    if (this.isRewound) this.#cluster.goTo(this.#position.bookmark.at);
+  }
+
   runStep(): void {
-    const { scene } = this.#source;
-    const commands = this.commands(scene);
-    const pace = this.tour.steps[this.stepIndex]?.pace;
-    if (this.phase === 'to do') this.#stepBaseline = captureBaseline(scene);
-    if (pace !== undefined) this.#source.pace = pace;
-    this.phase = 'waiting';
+    this.catchUp();
+    this.#controls.isStopped = false;
+    this.#runCommands();
+  }
+
+  /** Runs the step again from the end of the previous one. That undoes the first attempt, and whatever disturbed it. */
+  repeatStep(): void {
+    const index = this.#milestones.findLastIndex(
+      ({ phase, bookmark }) => phase === 'to do' && this.#cluster.hasBookmark(bookmark),
+    );
+    this.#milestones.length = index + 1;
+    this.#cluster.revertTo(this.#position.bookmark);
+    this.runStep();
+  }
+
+  #runCommands(): void {
+    const { stepIndex, commands } = this;
+    const pace = this.tour.steps[stepIndex]?.pace;
+    if (pace !== undefined) this.#cluster.pace = pace;
+    this.#addMilestone(stepIndex, 'waiting');
     // The commands do not wait for each other, since two clients may write at the same time.
-    for (const line of commands) this.#run(line);
+    for (const line of commands) this.#controls.run(line);
   }
 
   nextStep(): void {
-    this.stepIndex += 1;
-    this.phase = 'to do';
-    this.guess = undefined;
-    if (this.isNextStage && this.stepIndex < this.tour.steps.length) this.runStep();
+    this.catchUp();
+    const { stepIndex, bookmark } = this.#position;
+    this.#addMilestone(stepIndex + 1, 'to do', bookmark);
   }
 
-  /** Checks whether the awaited result has appeared. Returns true if something has changed. */
+  /** Checks whether the awaited result has appeared. Returns true if it has just done so. */
   checkOutcome(): boolean {
-    const { scene } = this.#source;
+    const { scene } = this.#cluster;
     const { steps, next } = this.tour;
-    const step = steps[this.stepIndex];
-    if (this.phase === 'seen') return false;
-    if (!this.isNextStage) {
-      if (this.phase !== 'waiting' || step?.until(scene, this.#stepBaseline) !== true) return false;
-    } else if (step !== undefined) {
-      if ((step.untilAtNextStage ?? step.until)(scene, this.#stepBaseline)) this.nextStep();
+    const { stepIndex, phase, baseline } = this.#position;
+    const step = steps[stepIndex];
+    if (phase !== 'waiting' || this.isRewound) return false;
+    if (this.isNextStage && step !== undefined) {
+      if (!(step.untilAtNextStage ?? step.until)(scene, baseline)) return false;
+      this.#addMilestone(stepIndex + 1, 'to do');
+      this.#runCommands();
       return false;
-    } else if (next?.until(scene, this.#tourBaseline) !== true) return false;
-    this.phase = 'seen';
+    }
+    const isSeen = step ? step.until(scene, baseline) : next?.until(scene, this.#start.baseline);
+    if (isSeen !== true) return false;
+    this.#addMilestone(stepIndex, 'seen');
     return true;
   }
 }

@@ -33,7 +33,6 @@ export class TimeBar {
     type: 'range',
     class: 'track',
     'aria-label': 'Moment',
-    min: 0,
     step: 'any',
   });
   readonly #clock = html('output', { class: 'clock' });
@@ -107,7 +106,7 @@ export class TimeBar {
       element.hidden = history === undefined;
     if (history !== undefined) {
       const end = Math.max(history.end, now, 1);
-      if (Number(this.#timelineSlider.max) !== end) this.#timelineSlider.max = String(end);
+      setAttributes(this.#timelineSlider, { min: history.start ?? 0, max: end });
       this.#timelineSlider.value = String(now);
     }
     setText(this.#clock, `${(now / 1_000).toFixed(2)} s`);

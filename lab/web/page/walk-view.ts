@@ -1,7 +1,7 @@
 import { type Election, LESSONS, STAGES } from '../address.ts';
 import { ELECTION_TOURS, FIRST_TOUR } from '../first-tour.ts';
 import { Sandbox } from '../sandbox/sandbox.ts';
-import type { Scene, SceneSource } from '../sandbox/scene.ts';
+import type { SceneSource } from '../sandbox/scene.ts';
 import { INTRODUCTIONS, type Introduction } from '../stage-introductions.ts';
 import { TOURS } from '../stage-tours.ts';
 import type { Question, Tour, TourStep } from '../tour.ts';
@@ -34,11 +34,11 @@ export function startStageTour(picture: Picture, stage: number, isNextStage = fa
   const cluster = clusterFor(tour, isNextStage ? tour.next?.stage : undefined);
   if (isNextStage) cluster.pace = NEXT_STAGE_PACE;
   const restartTour = (next: boolean) => startStageTour(picture, stage, next);
-  // A tour's commands are displayed as if the user had typed them.
-  const createWalk = () => new TourProgress(tour, cluster, line => picture.run(line), isNextStage);
+  const createWalk = () => new TourProgress(tour, cluster, picture, isNextStage);
   showWalk(picture, cluster, createWalk, (walk, makeButton) => [
     renderHeader(tour),
-    ...renderStageStep(walk, cluster.scene, makeButton, restartTour),
+    ...(walk.isRewound ? [renderRewindNotice(walk, makeButton)] : []),
+    ...renderStageStep(walk, makeButton, restartTour),
   ]);
 }
 
@@ -76,7 +76,8 @@ function showWalk(
   const refresh = () => {
     walk.checkOutcome();
     changes?.draw(source.scene);
-    const state = `${walk.stepIndex} ${walk.phase} ${walk.guess}`;
+    const { stepIndex, phase, guess, isRewound } = walk;
+    const state = JSON.stringify([stepIndex, phase, guess, isRewound, phase === 'to do' && walk.commands]);
     if (state === renderedState) return;
     renderedState = state;
     const content = draw(walk, makeButton);
@@ -100,21 +101,32 @@ function renderHeader(tour: Pick<Tour, 'stage' | 'title'>): HTMLElement {
   return html('header', {}, title, html('nav', { 'aria-label': 'Stages' }, ...stages));
 }
 
+function renderRewindNotice(walk: TourProgress, makeButton: ButtonFactory): HTMLElement {
+  return html(
+    'p',
+    { class: 'rewound', role: 'status' },
+    'An earlier moment is shown. A command now takes the tour back to it. ',
+    makeButton('Return to the present', () => walk.catchUp()),
+  );
+}
+
 function renderStageStep(
   walk: TourProgress,
-  scene: Scene,
   makeButton: ButtonFactory,
   restartTour: (isNextStage: boolean) => void,
 ): Node[] {
-  const { tour, stepIndex: index, phase, isNextStage } = walk;
+  const { tour, stepIndex: index, phase, isNextStage, isRewound } = walk;
   const step = tour.steps[index];
+  // Outcomes and commands would contradict the picture of an earlier moment.
+  const unlessRewound = (...content: Node[]) => (isRewound ? [] : content);
   const restart = button('Once more', () => restartTour(false));
   if (isNextStage) {
     if (phase !== 'seen')
       return [html('p', {}, `The same steps run at stage ${tour.next?.stage} now. Watch …`)];
     const nextTour = TOURS.find(({ stage }) => stage > tour.stage);
     const links = nextTour ? [link(`#tour-${nextTour.stage}`, `Go on with stage ${nextTour.stage}`)] : [];
-    return [paragraph(tour.next?.outcome ?? '', { class: 'seen' }), actionRow(...links, restart)];
+    const outcome = paragraph(tour.next?.outcome ?? '', { class: 'seen' });
+    return [...unlessRewound(outcome), actionRow(...links, restart)];
   }
   if (step === undefined) {
     const { next } = tour;
@@ -129,19 +141,19 @@ function renderStageStep(
   if (phase === 'seen') {
     const text = index + 1 < tour.steps.length ? 'Next' : 'Why?';
     const nextButton = makeButton(text, () => walk.nextStep(), { class: 'main' });
-    return [renderOutcome(step, walk), actionRow(nextButton, stepCounter)];
+    return [...unlessRewound(renderOutcome(step, walk)), actionRow(nextButton, stepCounter)];
   }
   const intro = index === 0 && phase === 'to do' ? `${tour.intro} ` : '';
   const actions =
     phase === 'to do'
       ? [
           makeButton('Do it', () => walk.runStep(), { class: 'main', disabled: !walk.canRunStep }),
-          ...walk.commands(scene).map(line => html('code', {}, line)),
+          ...unlessRewound(...walk.commands.map(line => html('code', {}, line))),
           ...(index === 0 ? [lessonLink(tour.stage)] : []),
         ]
       : [
           html('span', { class: 'wait' }, 'Watch …'),
-          makeButton('Do it again', () => walk.runStep(), { class: 'quiet' }),
+          makeButton('Do it again', () => walk.repeatStep(), { class: 'quiet' }),
           button('Restart the tour', () => restartTour(false), { class: 'quiet' }),
         ];
   return [
@@ -199,7 +211,7 @@ interface ReadingProgress {
 function startBeginnerTour(picture: Picture, tour: Tour, progress: ReadingProgress): void {
   const { stepsBefore, totalSteps, onEnd } = progress;
   const cluster = clusterFor(tour);
-  const createWalk = () => new TourProgress(tour, cluster, line => cluster.execute(line));
+  const createWalk = () => new TourProgress(tour, cluster, picture);
   const draw = (walk: TourProgress, makeButton: ButtonFactory): Node[] => {
     const step = tour.steps[walk.stepIndex];
     if (step === undefined) {
@@ -227,10 +239,7 @@ function renderQuestion(question: Question, walk: TourProgress, makeButton: Butt
   const { text, answers } = question;
   const isOpen = walk.phase === 'to do';
   const choices = answers.map((choice, index) => {
-    const choose = () => {
-      walk.guess = index;
-    };
-    const element = makeButton(choice, choose, { disabled: !isOpen });
+    const element = makeButton(choice, () => walk.answer(index), { disabled: !isOpen });
     element.setAttribute('aria-pressed', String(walk.guess === index));
     return element;
   });

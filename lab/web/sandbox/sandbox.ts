@@ -1,7 +1,7 @@
 import { OPS } from '../../../src/wire/ops.ts';
 import { type LabCluster, type LabNode, NoReplyError } from '../../cluster/commands.ts';
 import { Session } from '../../cluster/session.ts';
-import type { Scene, SceneSource, TimeControl } from './scene.ts';
+import type { Scene, SceneEvent, SceneSource, TimeControl } from './scene.ts';
 import { type ClusterAction, type RecordedAction, TimedCluster, type TimedOptions } from './timed-cluster.ts';
 
 /** Caps the time that passes in one frame, so that a page that was in the background does not catch up. */
@@ -9,6 +9,20 @@ const MAX_FRAME_MS = 100;
 const MAX_STEP_MS = 2_000;
 /** The limit on the checkpoints that are kept for stepping back. */
 const MAX_CHECKPOINTS = 5_000;
+
+/** A moment of a sandbox's history. The time alone does not identify it, since many actions can have the same time. */
+export interface Bookmark {
+  readonly at: number;
+  readonly actions: readonly RecordedAction[];
+  readonly events: readonly SceneEvent[];
+}
+
+/** A command that replies when its membership change is complete. */
+interface PendingChange {
+  readonly action: RecordedAction;
+  isComplete(): boolean;
+  resolve(): void;
+}
 
 /**
  * A simulated cluster in this browser, with the lab's commands. A seed and the list of actions determine its history, so it
@@ -24,8 +38,8 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
   /** The recorded actions that lie ahead after a rewind. */
   #futureActions: RecordedAction[] = [];
   #checkpoints: number[] = [];
-  /** The commands that reply when their membership change is complete. */
-  readonly #pendingChanges = new Set<{ isComplete(): boolean; resolve(): void }>();
+  readonly #pendingChanges = new Set<PendingChange>();
+  start = 0;
   end = 0;
 
   constructor(options: TimedOptions) {
@@ -66,37 +80,64 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     const { version } = this.scene;
     this.#cluster.advance(timeMs);
     if (this.scene.version !== version) this.#recordCheckpoint();
+    this.end = Math.max(this.end, this.#cluster.now);
     for (const change of this.#pendingChanges) {
-      if (!change.isComplete()) continue;
+      // A rewind may have undone the command.
+      if (!this.#pastActions.includes(change.action) || !change.isComplete()) continue;
       this.#pendingChanges.delete(change);
       change.resolve();
     }
-  }
-
-  #waitForChange(isComplete: () => boolean): Promise<void> {
-    return new Promise(resolve => this.#pendingChanges.add({ isComplete, resolve }));
   }
 
   #recordCheckpoint(): void {
     const { now } = this.#cluster;
     if ((this.#checkpoints.at(-1) ?? -1) < now) this.#checkpoints.push(now);
     if (this.#checkpoints.length > MAX_CHECKPOINTS) this.#checkpoints.shift();
-    this.end = Math.max(this.end, now);
   }
 
   goTo(timeMs: number): void {
-    const { now } = this.#cluster;
-    if (timeMs >= now) {
-      this.#advanceTo(timeMs);
+    const at = Math.max(this.start, timeMs);
+    if (at >= this.#cluster.now) {
+      this.#advanceTo(at);
       return;
     }
-    const previousScene = this.scene;
-    const actions = [...this.#pastActions, ...this.#futureActions];
-    this.#pastActions = actions.filter(recorded => recorded.at <= timeMs);
-    this.#futureActions = actions.filter(recorded => recorded.at > timeMs);
-    this.#checkpoints = this.#checkpoints.filter(checkpoint => checkpoint <= timeMs);
+    const isPast = (item: { readonly at: number }) => item.at <= at;
+    const actions = this.#allActions;
+    this.#futureActions = actions.filter(recorded => !isPast(recorded));
+    this.#replay({ at, actions: actions.filter(isPast), events: this.scene.events.filter(isPast) });
+  }
+
+  get #allActions(): readonly RecordedAction[] {
+    return [...this.#pastActions, ...this.#futureActions];
+  }
+
+  #replay({ at, actions, events }: Bookmark): void {
+    this.#pastActions = [...actions];
+    this.#checkpoints = this.#checkpoints.filter(checkpoint => checkpoint <= at);
     this.#cluster = new TimedCluster(this.#options);
-    this.#cluster.replay(Math.max(0, timeMs), this.#pastActions, previousScene);
+    this.#cluster.replay(at, actions, events);
+  }
+
+  #discardFuture(): void {
+    this.#futureActions = [];
+    this.end = this.#cluster.now;
+  }
+
+  createBookmark(): Bookmark {
+    return { at: this.#cluster.now, actions: [...this.#pastActions], events: [...this.scene.events] };
+  }
+
+  /** Whether a moment is still part of the history. An action at an earlier time replaces it. */
+  hasBookmark({ at, actions }: Bookmark): boolean {
+    const current = this.#allActions;
+    const next = current[actions.length];
+    return current[actions.length - 1] === actions.at(-1) && (next === undefined || next.at >= at);
+  }
+
+  /** Returns to a moment, and discards everything that has happened since. */
+  revertTo(bookmark: Bookmark): void {
+    this.#replay(bookmark);
+    this.#discardFuture();
   }
 
   stepForward(): void {
@@ -115,12 +156,20 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
 
   // The interface that the lab's commands use.
 
-  #perform(action: ClusterAction, reply?: (line: string | undefined) => void): void {
-    this.#futureActions = [];
-    this.end = this.#cluster.now;
-    this.#pastActions.push({ at: this.#cluster.now, action, reply });
+  #perform(action: ClusterAction, reply?: (line: string | undefined) => void): RecordedAction {
+    const recorded = { at: this.#cluster.now, action, reply };
+    this.#discardFuture();
+    // A replay runs everything that is due before each action, so the original run must do the same.
+    this.#cluster.advance(recorded.at);
+    this.#pastActions.push(recorded);
     this.#cluster.perform(action, reply);
     this.#recordCheckpoint();
+    return recorded;
+  }
+
+  #changeMembers(change: ClusterAction, isComplete: () => boolean): Promise<void> {
+    const action = this.#perform(change);
+    return new Promise(resolve => this.#pendingChanges.add({ action, isComplete, resolve }));
   }
 
   get ids(): readonly string[] {
@@ -165,8 +214,8 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
         requireState(isAlive());
         this.#perform({ do: 'kill', node: id });
       },
-      stop: async () => this.#perform({ do: 'stop', node: id }),
-      restart: async () => this.#perform({ do: 'start', node: id }),
+      stop: async () => void this.#perform({ do: 'stop', node: id }),
+      restart: async () => void this.#perform({ do: 'start', node: id }),
       pause: () => {
         requireState(state() === 'running');
         this.#perform({ do: 'pause', node: id });
@@ -235,15 +284,13 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     );
     const id = requestedId ?? `n${Math.max(...numbers, ...removed) + 1}`;
     if (this.ids.includes(id)) throw new Error(`${id} already exists: choose another id, or omit it`);
-    this.#perform({ do: 'add', node: id });
-    await this.#waitForChange(() => this.#isVoter(id));
+    await this.#changeMembers({ do: 'add', node: id }, () => this.#isVoter(id));
     return this.node(id);
   }
 
   async remove(id: string): Promise<void> {
     this.#requireMembership();
-    this.#perform({ do: 'remove', node: this.node(id).id });
-    await this.#waitForChange(() => !this.ids.includes(id));
+    await this.#changeMembers({ do: 'remove', node: this.node(id).id }, () => !this.ids.includes(id));
   }
 
   /** Whether a leader has completed the change that gives a node its vote. */
@@ -257,7 +304,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     const { stage } = OPS['add-learner'];
     if (this.stage >= stage) return;
     const message = `membership changes require stage ${stage}; this cluster runs stage ${this.stage}`;
-    this.scene.addEvent('members', `refused: ${message}`, { isRefused: true });
+    this.#perform({ do: 'refuse', reason: message });
     throw new Error(message);
   }
 }

@@ -98,6 +98,8 @@ export interface SceneSource {
 
 /** A timeline that can be played forwards and backwards. */
 export interface TimeControl {
+  /** The earliest time that can be shown, if it is not 0. */
+  readonly start?: number;
   /** The latest time that was shown. */
   readonly end: number;
   goTo(time: number): void;
@@ -172,6 +174,8 @@ export class Scene {
   }
 
   addMessage(flight: InFlightMessage): void {
+    // A jump in time passes many messages without a frame that would remove them.
+    if (this.inFlight.length >= MAX_IN_FLIGHT_MESSAGES) this.removeArrived();
     if (this.inFlight.length < MAX_IN_FLIGHT_MESSAGES) this.inFlight.push(flight);
     this.version += 1;
   }

@@ -12,7 +12,7 @@ import { DecisionTracer } from './decision-tracer.ts';
 import { NaiveNodes } from './naive-nodes.ts';
 import type { AnyMessage, Nodes } from './nodes.ts';
 import { RaftNodes } from './raft-nodes.ts';
-import { type ProcessState, Scene, type SceneReply } from './scene.ts';
+import { type ProcessState, Scene, type SceneEvent, type SceneReply } from './scene.ts';
 import { webStage } from './stages.ts';
 
 const { tick: TICK_MS } = DEFAULT_TIMING;
@@ -28,6 +28,7 @@ export type ClusterAction =
   | { readonly do: 'cut' | 'mend' | 'reset'; readonly from: string; readonly to: string }
   | { readonly do: 'partition'; readonly groups: readonly (readonly string[])[] }
   | { readonly do: 'heal' }
+  | { readonly do: 'refuse'; readonly reason: string }
   | { readonly do: 'delay'; readonly node: string; readonly milliseconds: number }
   | { readonly do: 'load'; readonly rate: number }
   | { readonly do: 'ask'; readonly node: string; readonly line: string };
@@ -118,16 +119,18 @@ export class TimedCluster {
   }
 
   advance(to: number): void {
-    while (this.#timeline.step(to * MS)) this.scene.now = this.now;
+    // In whole microseconds, a time that was read from `now` names the same moment again.
+    const end = Math.round(to * MS);
+    while (this.#timeline.step(end)) this.scene.now = this.now;
     this.scene.now = this.now;
     this.scene.removeArrived();
   }
 
   /**
    * Fast-forwards to a time by replaying the recorded actions. This is much faster than the original run, because nothing is
-   * recorded for the scene.
+   * recorded for the scene, which gets the `events` of the original run.
    */
-  replay(to: number, actions: readonly RecordedAction[], previousScene: Scene): void {
+  replay(to: number, actions: readonly RecordedAction[], events: readonly SceneEvent[]): void {
     this.#isReplaying = true;
     this.#tracer.isDisabled = true;
     for (const { at, action, reply } of actions) {
@@ -139,13 +142,13 @@ export class TimedCluster {
     this.#tracer.isDisabled = false;
     for (const id of this.ids) this.#updateScene(id);
     this.scene.events.length = 0;
-    this.scene.events.push(...previousScene.events.filter(({ at }) => at <= to));
+    this.scene.events.push(...events);
   }
 
   /** Advances until the scene changes, or by `maxMs`. */
   step(maxMs: number): void {
     const { version } = this.scene;
-    const end = (this.now + maxMs) * MS;
+    const end = Math.round((this.now + maxMs) * MS);
     while (this.scene.version === version && this.#timeline.step(end)) this.scene.now = this.now;
     this.scene.now = this.now;
     this.scene.removeArrived();
@@ -302,6 +305,9 @@ export class TimedCluster {
       case 'remove':
         this.scene.addEvent('members', `${action.node} leaves the cluster`);
         this.#nodes.remove?.(action.node);
+        return;
+      case 'refuse':
+        this.scene.addEvent('members', `refused: ${action.reason}`, { isRefused: true });
         return;
       case 'load':
         this.#setLoad(action.rate);

@@ -17,6 +17,8 @@ const MORE_SEEDS = sample(
   2,
 );
 
+const controlsOf = (sandbox: Sandbox) => ({ run: (line: string) => sandbox.execute(line), isStopped: false });
+
 /** Advances simulated time until the step has its expected result, and returns what the picture showed meanwhile. */
 async function expectStepOutcome(
   walk: TourProgress,
@@ -63,7 +65,10 @@ async function expectClaims(
 async function play(tour: Tour, seed: number): Promise<void> {
   const sandbox = clusterFor(tour, tour.stage, seed);
   const replies: string[] = [];
-  const walk = new TourProgress(tour, sandbox, async line => replies.push(await sandbox.execute(line)));
+  const walk = new TourProgress(tour, sandbox, {
+    run: async line => replies.push(await sandbox.execute(line)),
+    isStopped: false,
+  });
   for (const [index, { text, question, outcome }] of tour.steps.entries()) {
     const shown = [tour.intro, text, question.answers[question.correctIndex], outcome].join(' ');
     await expectClaims(shown, CLAIMS[tour.title]?.[index], sandbox, seed, () => {
@@ -78,7 +83,7 @@ async function play(tour: Tour, seed: number): Promise<void> {
 async function playNext(tour: Tour, seed: number): Promise<void> {
   if (tour.next === undefined) return;
   const sandbox = clusterFor(tour, tour.next.stage, seed);
-  const start = () => new TourProgress(tour, sandbox, line => sandbox.execute(line), true);
+  const start = () => new TourProgress(tour, sandbox, controlsOf(sandbox), true);
   await expectClaims(tour.next.outcome, NEXT_STAGE_CLAIMS[tour.stage], sandbox, seed, start);
 }
 
@@ -111,7 +116,7 @@ describe('each step of the tour shows what its text says, whichever node leads',
   it('a step of the tour can be repeated after other commands', async () => {
     const tour = TOURS[0] as Tour;
     const sandbox = clusterFor(tour, 2, 1);
-    const walk = new TourProgress(tour, sandbox, line => sandbox.execute(line));
+    const walk = new TourProgress(tour, sandbox, controlsOf(sandbox));
     walk.runStep();
     await expectStepOutcome(walk, sandbox, 1);
     walk.nextStep();
