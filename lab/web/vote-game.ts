@@ -16,7 +16,8 @@ export class VoteGame implements SceneSource {
   readonly quorum = QUORUM;
   readonly scene = new Scene(6, 50);
   pace = 1;
-  readonly #votes = new Set<string>();
+  /** A node becomes a candidate by voting for itself (§5.2). */
+  readonly #votes = new Set(CANDIDATES.map(id => `${id} ${id}`));
 
   constructor() {
     this.#updateScene();
@@ -29,8 +30,13 @@ export class VoteGame implements SceneSource {
     return this.#votes.has(`${voter} ${candidate}`);
   }
 
-  /** Gives a vote, or takes it back. */
+  isCandidate(id: string): boolean {
+    return CANDIDATES.some(candidate => candidate === id);
+  }
+
+  /** Gives a vote, or takes it back. The vote of a candidate is fixed. */
   toggle(voter: string, candidate: string): void {
+    if (this.isCandidate(voter)) return;
     const vote = `${voter} ${candidate}`;
     if (!this.#votes.delete(vote)) this.#votes.add(vote);
     this.#updateScene();
@@ -58,8 +64,7 @@ export class VoteGame implements SceneSource {
       const rest = `${second} has ${trailingVotes}, and ${unused.length === 0 ? 'no vote is left' : `${unused.length} ${unused.length === 1 ? 'vote is' : 'votes are'} left`}`;
       return `${first} leads. ${rest}. Can ${second} get three?`;
     }
-    if (unused.length > 0) return `${unused.length} of 5 votes are left.`;
-    return 'Nobody leads.';
+    return `${unused.length} of 5 votes ${unused.length === 1 ? 'is' : 'are'} left.`;
   }
 
   get #ranking() {
@@ -74,8 +79,7 @@ export class VoteGame implements SceneSource {
   }
 
   #viewOf(id: string): NodeView {
-    const isCandidate = CANDIDATES.some(candidate => candidate === id);
-    const role = !isCandidate ? 'follower' : this.votesOf(id) >= QUORUM ? 'leader' : 'candidate';
+    const role = !this.isCandidate(id) ? 'follower' : this.votesOf(id) >= QUORUM ? 'leader' : 'candidate';
     const votedFor = CANDIDATES.find(candidate => this.has(id, candidate)) ?? null;
     return { role, term: TERM, votedFor, leader: null, rev: 0, size: 0, keys: [] };
   }

@@ -15,7 +15,10 @@ export function startVoteGame(picture: Picture): void {
         game.toggle(voter, candidate);
         draw();
       };
-      const voteButton = button('', toggleVote, { 'aria-label': `${voter} votes for ${candidate}` });
+      const voteButton = button('', toggleVote, {
+        'aria-label': `${voter} votes for ${candidate}`,
+        disabled: game.isCandidate(voter),
+      });
       return { voter, candidate, voteButton };
     }),
   );
@@ -55,7 +58,7 @@ export function startVoteGame(picture: Picture): void {
   showGuide(
     html('header', {}, html('h2', {}, 'Two leaders in one term?')),
     paragraph(
-      'n1 and n2 are candidates: both ask for votes in term 2. Each of the five has one vote, and three are needed to lead. Click the boxes to hand out the votes, and try to make both lead.',
+      'n1 and n2 are candidates: each has voted for itself, and asks for votes in term 2. Each of the five has one vote, and three are needed to lead. Click the boxes to hand out the other votes, and try to make both lead.',
     ),
     html('table', { class: 'votes' }, thead, html('tbody', {}, ...rows)),
     outcome,

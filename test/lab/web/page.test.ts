@@ -350,8 +350,8 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await page.click('#guide a.large');
       const grantVote = (voter: string, candidate: string) =>
         page.click(`#guide button[aria-label="${voter} votes for ${candidate}"]`);
-      for (const voter of ['n1', 'n3', 'n4']) await grantVote(voter, 'n1');
-      for (const voter of ['n2', 'n5', 'n4']) await grantVote(voter, 'n2');
+      for (const voter of ['n3', 'n4']) await grantVote(voter, 'n1');
+      for (const voter of ['n5', 'n4']) await grantVote(voter, 'n2');
       await page.locator('.node.wrong[data-node=n4]').waitFor();
       expect(await leaders(page)).to.deep.equal(['n1', 'n2']);
     });

@@ -11,7 +11,7 @@ function gameWith(...votes: readonly (readonly [voter: string, candidate: string
 
 describe('the voting game', () => {
   slow.it('a term never has two leaders while each node votes once', () => {
-    // Enumerate all combinations: each of the five nodes votes for n1, for n2, or not at all.
+    // Enumerate all combinations: each of the five nodes is told to vote for n1, for n2, or not at all.
     for (let combination = 0; combination < 3 ** 5; combination += 1) {
       const game = new VoteGame();
       for (const [index, voter] of game.voters.entries()) {
@@ -23,8 +23,15 @@ describe('the voting game', () => {
     }
   });
 
+  it('a candidate has voted for itself, and cannot give its vote to its rival', () => {
+    const game = gameWith(['n1', 'n2'], ['n2', 'n2'], ['n3', 'n1'], ['n4', 'n1']);
+    const votes = Object.fromEntries([...game.scene.nodes].map(([id, { view }]) => [id, view?.votedFor]));
+    expect(votes).to.deep.equal({ n1: 'n1', n2: 'n2', n3: 'n1', n4: 'n1', n5: null });
+    expect(game.outcome).to.equal('n1 leads. n2 has 1, and 1 vote is left. Can n2 get three?');
+  });
+
   it('the game highlights the node that would have to vote twice to elect two leaders', () => {
-    const game = gameWith(['n1', 'n1'], ['n3', 'n1'], ['n4', 'n1'], ['n2', 'n2'], ['n5', 'n2'], ['n4', 'n2']);
+    const game = gameWith(['n3', 'n1'], ['n4', 'n1'], ['n5', 'n2'], ['n4', 'n2']);
     expect(game.scene.leaders.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
     expect(game.doubleVoters).to.deep.equal(['n4']);
     expect([...game.scene.remarks.keys()]).to.deep.equal(['n4']);
