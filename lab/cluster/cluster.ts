@@ -274,14 +274,18 @@ export class Cluster implements LabCluster {
     };
   }
 
+  /** Whether the nodes report their state. */
+  get isWatched(): boolean {
+    return this.#watcherCount > 0;
+  }
+
   #configureReporting(): void {
     for (const node of this.nodes) node.configureReporting(this.#reportSettings);
   }
 
   get #reportSettings(): ReportRequest {
     const isSlow = this.#pace < 1;
-    const intervalMs =
-      this.#watcherCount > 0 ? (isSlow ? SLOW_MOTION_REPORT_INTERVAL_MS : REPORT_INTERVAL_MS) : 0;
+    const intervalMs = this.isWatched ? (isSlow ? SLOW_MOTION_REPORT_INTERVAL_MS : REPORT_INTERVAL_MS) : 0;
     return { raftline: 'look', every: intervalMs, isDetailed: isSlow, pace: this.#pace };
   }
 

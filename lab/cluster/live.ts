@@ -1,5 +1,5 @@
 import type { NodeReport } from '../../server/ports/parent-messages.ts';
-import type { NodeView } from '../../server/replica/view.ts';
+import type { LogView, NodeView } from '../../server/replica/view.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import type { Cluster } from './cluster.ts';
 import type { NodeProcess } from './node-process.ts';
@@ -29,6 +29,8 @@ export class LiveCluster implements LiveFeed {
   readonly #session: Session;
   readonly #watchers = new Set<(event: string) => void>();
   readonly #views = new Map<string, NodeView>();
+  /** The last reported logs of the nodes that are down. */
+  readonly #storedLogs = new Map<string, LogView>();
   readonly #history: PastEvent[] = [];
   #processes: Readonly<Record<string, string>> = {};
   readonly #startedAt = performance.now();
@@ -48,11 +50,13 @@ export class LiveCluster implements LiveFeed {
 
   watch(listener: (event: string) => void): () => void {
     this.#watchers.add(listener);
-    const stopWatching = this.#cluster.watch();
     this.#timer ??= setInterval(() => this.#pollState(), POLL_INTERVAL_MS).unref();
     this.#lastStateJson = '';
     this.#pollState();
+    // Only now, so that a node which has ended unwatched does not count as watched.
+    const stopWatching = this.#cluster.watch();
     for (const [node, view] of this.#views) listener(JSON.stringify({ type: 'view', node, view }));
+    for (const [node, log] of this.#storedLogs) listener(JSON.stringify({ type: 'stored-log', node, log }));
     listener(JSON.stringify({ type: 'history', events: this.#history, now: this.#now }));
     return () => {
       this.#watchers.delete(listener);
@@ -101,13 +105,23 @@ export class LiveCluster implements LiveFeed {
     const processes = Object.fromEntries(nodes.map(({ id, state }) => [id, state]));
     this.#remember(diffProcesses(this.#processes, processes));
     this.#processes = processes;
-    for (const id of this.#views.keys())
-      if (processes[id] !== 'running' && processes[id] !== 'paused') this.#views.delete(id);
+    this.#retireViews(processes);
     const state = { type: 'state', stage: stage.number, processes, cuts, delays, pace, load };
     const text = JSON.stringify(state);
     if (text === this.#lastStateJson) return;
     this.#lastStateJson = text;
     this.#broadcast(state);
+  }
+
+  /** Of a node that is down, only the log remains. If nobody was watching, its last report is outdated. */
+  #retireViews(processes: Readonly<Record<string, string>>): void {
+    const isUp = (id: string) => processes[id] === 'running' || processes[id] === 'paused';
+    for (const [id, { log }] of this.#views) {
+      if (isUp(id)) continue;
+      this.#views.delete(id);
+      if (log !== undefined && this.#cluster.isWatched) this.#storedLogs.set(id, log);
+    }
+    for (const id of this.#storedLogs.keys()) if (isUp(id)) this.#storedLogs.delete(id);
   }
 
   /** Milliseconds since the lab started. All pages show this time, whenever they were opened. */

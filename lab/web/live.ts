@@ -1,4 +1,4 @@
-import type { MessageView, NodeView } from '../../server/replica/view.ts';
+import type { LogView, MessageView, NodeView } from '../../server/replica/view.ts';
 import { diffProcesses } from '../cluster/view-changes.ts';
 import { type ProcessState, Scene, type SceneEvent, type SceneSource } from './sandbox/scene.ts';
 
@@ -19,6 +19,8 @@ type LabEvent =
       readonly load: number;
     }
   | { readonly type: 'view'; readonly node: string; readonly view: NodeView }
+  /** The log of a node that went down before this page connected. */
+  | { readonly type: 'stored-log'; readonly node: string; readonly log: LogView }
   | {
       readonly type: 'sent';
       readonly node: string;
@@ -99,6 +101,11 @@ export class LiveLab implements SceneSource {
         const process = this.#processes.get(event.node);
         if (process !== undefined && (isUp(process) || process === 'starting'))
           scene.updateNode(event.node, process, event.view);
+        return;
+      }
+      case 'stored-log': {
+        const process = this.#processes.get(event.node);
+        if (process !== undefined) scene.updateNode(event.node, process, undefined, undefined, event.log);
         return;
       }
       case 'sent':

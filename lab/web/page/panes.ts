@@ -94,11 +94,10 @@ export class LogsPane {
     const { row, cells = [] } = this.#rows.get(id) ?? {};
     if (row === undefined) return;
     const name = view === undefined ? `${id} is down` : id;
-    const endsBeforeFirstColumn = log !== undefined && log.last > 0 && log.last < first;
     setAttributes(row, {
       class: view === undefined ? 'log down' : 'log',
       'aria-label': log === undefined ? name : `${describeLog(name, log)}${describeProgress(progress)}`,
-      'data-note': endsBeforeFirstColumn ? `← ends at entry ${log.last}` : undefined,
+      'data-note': noteOnLog(log, first),
     });
     // The name stands in for the entry before the first column, as for a new leader's `matchIndex` of 0.
     setAttributes(row.firstElementChild ?? row, { 'data-match': progress?.matchIndex === first - 1 });
@@ -126,6 +125,12 @@ export class LogsPane {
 
 function logOf(node: SceneNode | undefined): LogView | undefined {
   return node?.view?.log ?? node?.storedLog;
+}
+
+/** Explains a row without boxes whose log is not empty. */
+function noteOnLog(log: LogView | undefined, firstIndex: number): string | undefined {
+  if (log === undefined) return 'its log is not known';
+  return log.last > 0 && log.last < firstIndex ? `← ends at entry ${log.last}` : undefined;
 }
 
 function describeEntry(log: LogView, index: number): string | undefined {

@@ -1,4 +1,7 @@
 import { expect } from 'chai';
+import type { Cluster } from '../../../lab/cluster/cluster.ts';
+import { LiveCluster } from '../../../lab/cluster/live.ts';
+import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { LiveLab } from '../../../lab/web/live.ts';
 import { describeLeadership } from '../../../lab/web/sandbox/scene.ts';
 import type { NodeView } from '../../../server/replica/view.ts';
@@ -102,5 +105,36 @@ describe('the web page of a running lab', () => {
       'n3 votes for n1 in term 2',
       'n1 leads term 2',
     ]);
+  });
+});
+
+describe('the log of a dead node, on a page that is opened later', () => {
+  const log = { base: 0, snapshot: 0, commit: 3, last: 3, entries: [] };
+
+  /** Kills a node that has reported its log, and returns the log that a new page shows. */
+  function logAfterKill({ isWatched }: { readonly isWatched: boolean }) {
+    const node = { id: 'n1', state: 'running' };
+    const cluster = { ...stateOf({}), stage: { number: 8 }, nodes: [node], isWatched, watch: () => () => {} };
+    const live = new LiveCluster(cluster as unknown as Cluster, () => {});
+    live.report(node as NodeProcess, {
+      raftline: 'report',
+      view: { ...LEADER_VIEW, log },
+      messages: [],
+      counts: {},
+    });
+    node.state = 'killed';
+    live.recordCommand('kill n1', 'n1 is killed');
+    const page = labWith({});
+    const stopWatching = live.watch(event => page.handleEvent(JSON.parse(event)));
+    stopWatching();
+    return page.scene.nodes.get('n1')?.storedLog;
+  }
+
+  it('is the last one that the node reported', () => {
+    expect(logAfterKill({ isWatched: true })).to.deep.equal(log);
+  });
+
+  it('is unknown if the node had stopped reporting', () => {
+    expect(logAfterKill({ isWatched: false })).to.equal(undefined);
   });
 });

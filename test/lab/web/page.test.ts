@@ -155,6 +155,9 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await writeUntilShown(page, 'set /app/db pg', async () =>
         (await valuesOf(page, '/app/db')).includes('pg'),
       );
+      await page.reload();
+      await page.locator('.log.down .committed').first().waitFor();
+      await page.click(`[data-node=${leader}]`);
       await page.click('#actions button:has-text("Restart")');
       await until('all have the key', () => allNodesShow(page, '/app/db', 'pg'));
       const rows = () =>
