@@ -156,7 +156,9 @@ export class ActionBar {
       ...(scene.stage >= 8 ? [actionButton('Add a node', 'add', 'a')] : []),
     ];
     if (node === undefined || selectedId === undefined) {
-      const hint = 'Click a node or a link, or draw a line across the ring to divide the cluster.';
+      const hint = scene.isSingleServer
+        ? 'Click the node.'
+        : 'Click a node or a link, or draw a line across the ring to divide the cluster.';
       this.#show(...clusterButtons, html('span', { class: 'hint' }, hint));
       return;
     }

@@ -185,7 +185,7 @@ export class Picture {
 
   #drawPanes(scene: Scene): void {
     const { history } = this.#source;
-    if (scene.stage !== this.#scene?.stage) drawLegend(scene.stage);
+    if (scene.stage !== this.#scene?.stage) drawLegend(scene);
     this.#scene = scene;
     this.#drawnSceneVersion = scene.version;
     this.#logs.draw(scene);

@@ -154,8 +154,8 @@ export class Ring {
     const elements = this.#nodeElements.get(id) ?? this.#makeNode(id);
     this.#nodeElements.set(id, elements);
     const { x, y } = this.#positionOf(id);
-    const isLeader = view?.role === 'leader';
-    const role = roleOf(node);
+    const isLeader = view?.role === 'leader' && !scene.isSingleServer;
+    const role = roleOf(scene, node);
     const classes = ['node', process, isLeader ? 'leader' : '', termClass(view?.term)];
     if (id === this.#selectedId) classes.push('chosen');
     if (scene.remarks.has(id)) classes.push('wrong');
@@ -372,9 +372,9 @@ function onActivate(element: SVGElement, action: () => void): void {
   });
 }
 
-function roleOf({ id, process, view }: SceneNode): string {
+function roleOf({ isSingleServer }: Scene, { id, process, view }: SceneNode): string {
   if (process !== 'running') return process;
-  if (view === undefined) return 'runs';
+  if (view === undefined || isSingleServer) return 'runs';
   if (view.isRemoved) return 'removed';
   if (view.role === 'pre-candidate') return view.role;
   const { members, voters = [], old = [] } = view;
@@ -476,7 +476,8 @@ const LEGEND: readonly [first: number, last: number, flight: Partial<InFlightMes
   [2, 8, { type: 'forward' }, 'request'],
 ];
 
-export function drawLegend(stage: number): void {
+export function drawLegend({ stage, isSingleServer }: Scene): void {
+  elementById('legend').hidden = isSingleServer;
   const items = LEGEND.filter(([first, last]) => first <= stage && stage <= last);
   const placeholderMessage = { from: '', to: '', sent: 0, arrives: 0, type: 'heartbeat', term: 1 } as const;
   elementById('legend').replaceChildren(

@@ -42,10 +42,9 @@ export function startStageTour(picture: Picture, stage: number, isNextStage = fa
   ]);
 }
 
-/** A single node of stage 2 has nobody to replicate to, so it stands in for the server of the first two stages. */
 function showIntroduction(picture: Picture, introduction: Introduction): void {
   const { stage, text, whatBreaks } = introduction;
-  const server = new Sandbox({ stage: 2, size: 1, seed: 1 });
+  const server = new Sandbox({ stage, size: 1, seed: 1 });
   server.goTo(HEAD_START_MS);
   picture.show(server, { tables: ['keys', 'replies'], isHandsOn: true });
   showGuide(

@@ -27,15 +27,20 @@ interface Node {
   readonly forwarded: Map<number, ReplyCallback>;
 }
 
-/** The simulated nodes of stage 2, where the first node always leads. Stage 3 only replaces the transport with gRPC. */
+/**
+ * The simulated nodes of stage 2, where the first node always leads. Stage 3 only replaces the transport with gRPC. A single
+ * node has nobody to replicate to, so it stands in for the server of the first two stages.
+ */
 export class NaiveNodes implements Nodes {
   readonly ids: readonly string[];
+  readonly #stage: number;
   readonly #world: NodeEnvironment;
   readonly #nodes = new Map<string, Node>();
   #lastForwardId = 0;
 
-  constructor(ids: readonly string[], world: NodeEnvironment) {
+  constructor(ids: readonly string[], stage: number, world: NodeEnvironment) {
     this.ids = ids;
+    this.#stage = stage;
     this.#world = world;
   }
 
@@ -118,7 +123,7 @@ export class NaiveNodes implements Nodes {
       node: id,
       address: `${id}:7001`,
       cluster: null,
-      stage: 2,
+      stage: this.#stage,
       role: isLeader ? ('leader' as const) : ('follower' as const),
       leader: { id: this.#leader, address: `${this.#leader}:7001` },
       ...STATUS_WITHOUT_LOG,

@@ -108,6 +108,7 @@ export interface TimeControl {
   stepBack(): void;
 }
 
+const FIRST_CLUSTER_STAGE = 2;
 const FIRST_ELECTION_STAGE = 6;
 const MAX_EVENTS = 400;
 /** Above this, link rates are shown instead of individual messages. */
@@ -241,6 +242,11 @@ export class Scene {
     );
   }
 
+  /** The first stages have one server, and so neither roles nor messages between nodes. */
+  get isSingleServer(): boolean {
+    return this.stage < FIRST_CLUSTER_STAGE;
+  }
+
   /** The leaders with their terms. There is at most one in each term. */
   get leaders(): readonly { readonly id: string; readonly term: number }[] {
     return [...this.nodes.values()].flatMap(({ id, process, view }) =>
@@ -251,11 +257,18 @@ export class Scene {
   }
 }
 
+/** Suggests a first experiment that the stage can carry out. */
+export function suggestExperiment({ stage }: Scene): string {
+  return stage < FIRST_ELECTION_STAGE
+    ? `Kill the leader, and see that no node takes its place. Elections begin at stage ${FIRST_ELECTION_STAGE}.`
+    : 'Kill the leader, and see which node follows.';
+}
+
 /** Describes which node leads. Two nodes may both consider themselves leader, but never in the same term. */
-export function describeLeadership({ noReportsReason, stage, leaders }: Scene): string {
+export function describeLeadership({ noReportsReason, stage, leaders, isSingleServer }: Scene): string {
   if (noReportsReason !== undefined) return noReportsReason;
   const [first, ...others] = [...leaders].sort((a, b) => b.term - a.term);
-  if (stage < 2) return 'There is only one node. If it fails, nothing replaces it.';
+  if (isSingleServer) return 'There is only one node. If it fails, nothing replaces it.';
   if (first === undefined) return 'There is no leader, so nothing can be changed.';
   if (stage < FIRST_ELECTION_STAGE) return `${first.id} always leads.`;
   const staleLeaders = others.map(({ id, term }) => `${id} still believes that it leads term ${term}`);

@@ -11,8 +11,8 @@ interface WebStage {
 export const WEB_STAGES: readonly WebStage[] = [{ number: 2, title: 'naive replication' }, ...RAFT_STAGES];
 
 export function webStage(number: number): WebStage {
-  // Stage 3 replaces the transport of stage 2, and no transport is simulated here.
-  const stage = WEB_STAGES.find(candidate => candidate.number === (number === 3 ? 2 : number));
+  // The stages without a log differ only in their transport and their number of nodes.
+  const stage = WEB_STAGES.find(candidate => candidate.number === (number < 4 ? 2 : number));
   if (stage === undefined) throw new Error(`stage ${number} does not run in a browser`);
   return stage;
 }

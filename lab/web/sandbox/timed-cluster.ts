@@ -84,7 +84,7 @@ export class TimedCluster {
     for (const id of ids) this.#createProcess(id);
     const { make } = webStage(stage);
     const world = this.#createEnvironment();
-    if (make === undefined) this.#nodes = new NaiveNodes(ids, world);
+    if (make === undefined) this.#nodes = new NaiveNodes(ids, stage, world);
     else {
       const leader = ids[0] ?? '';
       const makeCore = make(leader);
@@ -297,13 +297,13 @@ export class TimedCluster {
         this.#pause(action.node, action.do === 'pause');
         return;
       case 'add':
-        this.scene.addEvent('members', `${action.node} joins the cluster`);
+        this.scene.addEvent('members', `${action.node} starts, and the cluster is asked to add it`);
         this.#createProcess(action.node);
         this.#nodes.add?.(action.node);
         this.#startNode(action.node);
         return;
       case 'remove':
-        this.scene.addEvent('members', `${action.node} leaves the cluster`);
+        this.scene.addEvent('members', `the cluster is asked to remove ${action.node}`);
         this.#nodes.remove?.(action.node);
         return;
       case 'refuse':

@@ -428,6 +428,33 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       }
     });
 
+    it('the single server of stages 0 and 1 has no crown, role or legend', async () => {
+      for (const stage of [0, 1]) {
+        await show(`tour-${stage}`);
+        await page.locator('.node .caption:text-is("runs")').waitFor();
+        await page.locator('#legend').waitFor({ state: 'hidden' });
+        expect(await leaders(page)).to.deep.equal([]);
+        expect(await page.locator('#truth').textContent()).to.match(/^There is only one node/);
+      }
+    });
+
+    it('the guide replaces its outcome while an earlier moment is shown, and Do it lets time run', async () => {
+      await show('tour-6');
+      const doStep = async () => {
+        await page.locator('#guide .ask button').first().click();
+        await page.click('#guide button:text-is("Do it")');
+      };
+      await doStep();
+      await page.locator('#guide .seen').waitFor();
+      await page.locator('.track').press('Home');
+      await page.locator('#guide .rewound').waitFor();
+      expect(await page.locator('#guide .seen').count()).to.equal(0);
+      await page.click('#guide button:text-is("Next")');
+      await doStep();
+      await page.locator('#time button[aria-label=Stop]').waitFor();
+      await page.locator('#events li:has-text("starts again")').waitFor();
+    });
+
     it('every tour opens with a link to its lesson', async () => {
       for (let stage = 0; stage <= 8; stage += 1) {
         await page.evaluate(`location.hash = 'tour-${stage}'`);

@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect } from 'chai';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
-import { describeLeadership } from '../../../lab/web/sandbox/scene.ts';
+import { describeLeadership, suggestExperiment } from '../../../lab/web/sandbox/scene.ts';
 import { PacedClock } from '../../../server/ports/paced-clock.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
 import { long, slow } from '../../shared/long.ts';
@@ -185,6 +185,55 @@ describe('the simulated cluster in the browser', () => {
       expect(await sandbox.execute('stop n3')).to.equal('n3 is not running: it is stopped');
     },
   );
+
+  slow.it('a membership change that cannot commit is shown only as a request', async () => {
+    const sandbox = new Sandbox({ stage: 8, size: 5, seed: 1 });
+    sandbox.goTo(1_000);
+    await sandbox.execute('kill n1 n2 n3');
+    for (const line of ['remove n5', 'add']) void sandbox.execute(line);
+    sandbox.goTo(4_000);
+    const texts = sandbox.scene.events.filter(({ kind }) => kind === 'members').map(({ text }) => text);
+    expect(texts.filter(text => !text.includes('needs a majority'))).to.deep.equal([
+      'the cluster is asked to remove n5',
+      'n6 starts, and the cluster is asked to add it',
+    ]);
+  });
+
+  slow.it('remove does not reply because time is rewound to before the node was added', async () => {
+    const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
+    sandbox.goTo(1_000);
+    void sandbox.execute('add');
+    sandbox.goTo(2_000);
+    const replies: string[] = [];
+    void sandbox.execute('remove n4').then(reply => replies.push(reply));
+    for (const time of [500, 600]) sandbox.goTo(time);
+    await setImmediate();
+    expect(replies).to.deep.equal([]);
+    sandbox.goTo(4_000);
+    await setImmediate();
+    expect(replies.join()).to.match(/^n4 is no longer a member/);
+  });
+
+  slow.it('a rewind in a long history shows the messages of that moment', () => {
+    const sandbox = new Sandbox({ stage: 5, size: 5, seed: 1 });
+    const messages = () => sandbox.scene.inFlight.map(({ type, sent }) => `${type} ${sent}`);
+    for (let time = 0; time <= 6_000; time += 100) sandbox.goTo(time);
+    const original = messages();
+    for (const time of [6_100, 6_000]) sandbox.goTo(time);
+    expect(original).to.not.deep.equal([]);
+    expect(messages()).to.deep.equal(original);
+  });
+
+  slow.it('the sandbox promises a new leader only at the stages that elect one', async () => {
+    for (const stage of [2, 5, 6]) {
+      const sandbox = new Sandbox({ stage, size: 3, seed: 1 });
+      sandbox.goTo(2_000);
+      await sandbox.execute('kill leader');
+      sandbox.goTo(5_000);
+      const promise = sandbox.scene.leaders.length > 0 ? 'which node follows' : 'no node takes its place';
+      expect(suggestExperiment(sandbox.scene), `stage ${stage}`).to.include(promise);
+    }
+  });
 
   it('heal names the nodes that are still paused', async () => {
     const sandbox = new Sandbox({ stage: 7, size: 3, seed: 1 });
