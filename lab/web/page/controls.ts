@@ -1,4 +1,4 @@
-import type { Scene, SceneSource } from '../sandbox/scene.ts';
+import type { Scene, SceneSource, TimeControl } from '../sandbox/scene.ts';
 import { button, elementById, html, setAttributes, setText, svg } from './dom.ts';
 
 /** The possible speeds: how many times slower than real time, the slowest first. */
@@ -58,10 +58,9 @@ export class TimeBar {
       this.#clock,
       speed,
     );
-    this.#timelineSlider.addEventListener('input', () => {
-      this.isStopped = true;
-      this.#source().history?.goTo(Number(this.#timelineSlider.value));
-    });
+    this.#timelineSlider.addEventListener('input', () =>
+      this.stop()?.goTo(Number(this.#timelineSlider.value)),
+    );
     // Release the focus after a click, so that the arrow keys step through time instead of moving the slider.
     for (const slider of [this.#timelineSlider, this.#paceSlider])
       slider.addEventListener('pointerup', () => slider.blur());
@@ -81,14 +80,19 @@ export class TimeBar {
     if (this.#source().history !== undefined) this.isStopped = !this.isStopped;
   }
 
+  /** Stops time, and returns its control. The time of a live lab cannot be stopped. */
+  stop(): TimeControl | undefined {
+    const { history } = this.#source();
+    this.isStopped = history !== undefined;
+    return history;
+  }
+
   step(): void {
-    this.isStopped = true;
-    this.#source().history?.stepForward();
+    this.stop()?.stepForward();
   }
 
   back(): void {
-    this.isStopped = true;
-    this.#source().history?.stepBack();
+    this.stop()?.stepBack();
   }
 
   draw({ now }: Scene): void {

@@ -9,6 +9,7 @@ const SHORTCUTS: readonly (readonly [keys: string, what: string])[] = [
   ['k p c d r', 'kill or restart it, pause or resume it, cut it off, delay it, remove it'],
   ['w l h a', 'write a key, keep writing, heal the links, add a node'],
   ['/', 'type a command: help lists them all'],
+  ['esc', 'leave the command box, and close its answer'],
 ];
 
 /** Shows the legend, the glossary and the keyboard shortcuts. */

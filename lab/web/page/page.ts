@@ -1,9 +1,9 @@
 import { parseRoute, type Route } from '../address.ts';
 import type { LiveLab } from '../live.ts';
 import { Sandbox } from '../sandbox/sandbox.ts';
-import type { SceneSource } from '../sandbox/scene.ts';
-import { WEB_STAGES } from '../sandbox/stages.ts';
-import { button, elementById, html } from './dom.ts';
+import { Scene, type SceneSource, suggestExperiment } from '../sandbox/scene.ts';
+import { WEB_STAGES, webStage } from '../sandbox/stages.ts';
+import { button, elementById, html, setAttributes } from './dom.ts';
 import { showNotFound, showNotice, showStageWelcome, showWelcome } from './guide.ts';
 import { Picture } from './picture.ts';
 
@@ -19,10 +19,17 @@ function createSandbox(stage: number, seed = 1 + Math.floor(Math.random() * 1e6)
   return sandbox;
 }
 
+/** The picture while there is no cluster to show. */
+const NO_CLUSTER: SceneSource = { scene: new Scene(LAST_STAGE, 0), pace: 1, advance: () => {} };
+
 const token = new URLSearchParams(location.search).get('token');
-const picture = new Picture(createSandbox(LAST_STAGE));
+const picture = new Picture(NO_CLUSTER);
 const stageSelect = elementById<HTMLSelectElement>('stage');
 let lab: LiveLab | undefined;
+let noLabReason =
+  token === null
+    ? 'This page belongs to no lab. Run npm start, and open the address that it prints.'
+    : 'Connecting to your lab …';
 /** Counts navigations, so that a view that loads slowly does not replace a later one. */
 let latestNavigation = 0;
 let currentTabName: string | undefined;
@@ -38,10 +45,48 @@ async function connect(secret: string): Promise<void> {
     if (lab === undefined && event.type === 'state') {
       lab = new LiveLab(event.stage, { execute });
       lab.handleEvent(event);
-      if (['', '#lab'].includes(location.hash)) void route();
+      refreshLabView();
     } else lab?.handleEvent(event);
   };
-  events.onerror = () => lab?.onDisconnect();
+  events.onerror = () => {
+    lab?.onDisconnect();
+    // The browser reconnects by itself, unless the server has refused the request.
+    if (lab !== undefined || events.readyState !== EventSource.CLOSED) return;
+    noLabReason =
+      'The token in this address is wrong, or belongs to a lab that has ended. Open the address that npm start has printed.';
+    refreshLabView();
+  };
+}
+
+/** The address of a lab opens that lab, unless its fragment selects another view. */
+function currentRoute(): Route {
+  const parsed = parseRoute(location.hash);
+  return parsed.show === 'welcome' && token !== null ? { show: 'lab' } : parsed;
+}
+
+function refreshLabView(): void {
+  if (currentRoute().show === 'lab') void route();
+}
+
+function showNoCluster(): void {
+  picture.show(NO_CLUSTER, { tables: [], isBeginnerMode: true });
+}
+
+function showLab(): void {
+  if (lab === undefined) {
+    showNoCluster();
+    showNotice(noLabReason);
+    return;
+  }
+  picture.show(lab);
+  if (lab.scene.stage === LAST_STAGE && lab.scene.nodes.size === CLUSTER_SIZE) showWelcome(true);
+  else showStageWelcome(lab.scene.stage);
+}
+
+function showSandbox(sandbox: Sandbox): void {
+  stageSelect.value = String(webStage(sandbox.stage).number);
+  picture.show(sandbox);
+  showNotice(`These nodes run in your browser. ${suggestExperiment(sandbox.scene)}`);
 }
 
 /** The replay of a simulator run. Only the static site includes the simulator. */
@@ -82,23 +127,24 @@ const TABS = [
   { name: 'isolated-node-returns', text: 'Stories', opens: ['story'] },
 ];
 
+/** The buttons are created once, so that they keep the keyboard focus. */
+const tabButtons = TABS.filter(({ name }) => name !== 'lab' || token !== null).map(({ name, text }) => {
+  const open = () => {
+    if (location.hash === `#${name}`) void route();
+    else location.hash = name;
+  };
+  return { name, element: button(text, open) };
+});
+
 /** Shows the view that the URL fragment selects. */
 async function route(): Promise<void> {
   const navigation = ++latestNavigation;
   picture.stopUpdatingGuide();
-  const { hash } = location;
-  const parsed = parseRoute(hash);
-  const target = parsed.show === 'welcome' && lab !== undefined ? ({ show: 'lab' } as const) : parsed;
-  const tabs = TABS.filter(tab => tab.name !== 'lab' || token !== null).map(tab => {
-    const open = () => {
-      if (hash === `#${tab.name}`) void route();
-      else location.hash = tab.name;
-    };
-    return button(tab.text, open, { 'aria-current': tab.opens.includes(target.show) ? 'page' : undefined });
-  });
-  elementById('tabs').replaceChildren(...tabs);
+  const target = currentRoute();
   const previousTabName = currentTabName;
   currentTabName = TABS.find(tab => tab.opens.includes(target.show))?.name;
+  for (const { name, element } of tabButtons)
+    setAttributes(element, { 'aria-current': name === currentTabName && 'page' });
   elementById('stage-choice').hidden = target.show !== 'sandbox';
   switch (target.show) {
     case 'welcome':
@@ -106,21 +152,10 @@ async function route(): Promise<void> {
       showWelcome(false);
       return;
     case 'lab':
-      if (lab !== undefined) picture.show(lab);
-      else if (token === null) picture.show(createSandbox(LAST_STAGE));
-      if (lab?.scene.stage === LAST_STAGE && lab.scene.nodes.size === CLUSTER_SIZE) showWelcome(true);
-      else if (lab !== undefined) showStageWelcome(lab.scene.stage);
-      else
-        showNotice(
-          token === null
-            ? 'This page belongs to no lab. Run npm start, and open the address that it prints.'
-            : 'Connecting to your lab …',
-        );
+      showLab();
       return;
     case 'sandbox':
-      stageSelect.value = String(target.stage);
-      picture.show(createSandbox(target.stage, target.seed));
-      showNotice('These nodes run in your browser. Kill the leader, and see which node follows.');
+      showSandbox(createSandbox(target.stage, target.seed));
       return;
     case 'nothing':
       showNotFound(target.name);
@@ -160,6 +195,8 @@ async function loadView(
   return () => startStageTour(picture, target.stage);
 }
 
+showNoCluster();
+elementById('tabs').append(...tabButtons.map(({ element }) => element));
 stageSelect.append(
   ...WEB_STAGES.map(({ number, title }) => html('option', { value: number }, `${number} · ${title}`)),
 );

@@ -289,7 +289,9 @@ export class EventsPane {
     if (latest.length === rendered.length && latest.every((item, index) => item === rendered[index])) return;
     const existingRows = new Map(rendered.map((event, index) => [event, this.#list.children[index]]));
     this.#renderedEvents = latest;
+    const focused = this.#list.querySelector<HTMLElement>(':focus');
     this.#list.replaceChildren(...latest.map(item => existingRows.get(item) ?? renderEvent(item, actions)));
+    focused?.focus({ preventScroll: true });
   }
 }
 

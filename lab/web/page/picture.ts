@@ -62,7 +62,7 @@ export class Picture {
       run: line => void this.run(line),
       choose: id => this.#selectNode(id),
       explain: flight => {
-        this.#timeBar.isStopped = this.#source.history !== undefined;
+        this.#timeBar.stop();
         void this.#showRule({ at: flight.sent, kind: 'told', text: titleOf(flight), rule: flight.rule });
       },
     });
@@ -129,6 +129,8 @@ export class Picture {
   }
 
   async run(line: string): Promise<void> {
+    const source = this.#source;
+    if (source.execute === undefined) return;
     const command =
       line === SET_KEY_COMMAND
         ? `${SET_KEY_COMMAND} ${SAMPLE_VALUES[this.#nextValueIndex++ % SAMPLE_VALUES.length]}`
@@ -140,9 +142,8 @@ export class Picture {
         ? `${commandEcho}\nTime stands still. The answer comes when it goes on: space, or → step by step.`
         : commandEcho,
     );
-    const source = this.#source;
-    const text = await source.execute?.(command);
-    if (text === undefined || source !== this.#source) return;
+    const text = await source.execute(command);
+    if (source !== this.#source) return;
     const content = `${commandEcho}\n${text}`;
     this.#showReply(content);
     // A short reply disappears automatically. A table stays until it is closed.
@@ -194,7 +195,7 @@ export class Picture {
     document.body.classList.toggle('keyless', !hasKeys);
     this.#keys.draw(scene);
     this.#events.draw(scene, {
-      goTo: history && (time => this.#goTo(time)),
+      goTo: history && (time => this.#timeBar.stop()?.goTo(time)),
       show: event => void this.#showRule(event),
     });
     const latest = scene.events.findLast(({ decision }) => decision !== undefined);
@@ -207,11 +208,6 @@ export class Picture {
   async #showRule(event: SceneEvent): Promise<void> {
     this.#rulePane ??= import('./rule.ts').then(({ RulePane: Pane }) => new Pane());
     await (await this.#rulePane).show(event);
-  }
-
-  #goTo(time: number): void {
-    this.#timeBar.isStopped = true;
-    this.#source.history?.goTo(time);
   }
 
   #addListeners(): void {
@@ -232,10 +228,12 @@ export class Picture {
   }
 
   #onKeyDown(event: KeyboardEvent): void {
+    if (elementById<HTMLDialogElement>('dialog').open) return;
     const { key, target } = event;
     const isSlider = target instanceof HTMLInputElement && target.type === 'range';
     const isTyping = (target instanceof HTMLInputElement && !isSlider) || target instanceof HTMLSelectElement;
     if (key === 'Escape') {
+      elementById('line').blur();
       this.#showReply('');
       this.#selectNode(undefined);
     }

@@ -10,6 +10,9 @@ interface Story {
   readonly title: string;
 }
 
+/** The keys that move the selection of a list. A character moves it to the option that begins with it. */
+const MOVING_KEY = /^(Arrow.+|Page.+|Home|End|\S)$/;
+
 let stories: readonly Story[] = [];
 
 /** Loads a scenario, and returns a function that shows it. */
@@ -46,6 +49,13 @@ function renderStoryList(): HTMLSelectElement {
       .map(story => html('option', { value: story.name }, story.title));
     select.append(html('optgroup', { label: `Stage ${stage}` }, ...options));
   }
+  // In a closed list, each of these keys would choose a story. In an open one, they only move to it.
+  select.addEventListener('keydown', event => {
+    const isMove = MOVING_KEY.test(event.key) && !(event.ctrlKey || event.metaKey || event.altKey);
+    if (!isMove || select.showPicker === undefined) return;
+    event.preventDefault();
+    select.showPicker();
+  });
   select.addEventListener('change', () => {
     location.hash = select.value;
   });

@@ -57,6 +57,62 @@ long.describe(`the page with a keyboard${CHROMIUM === undefined ? ` (${NO_BROWSE
     expect(await page.locator('#time .main').getAttribute('aria-label')).to.match(/^Stop/);
   });
 
+  it('no shortcut acts behind the Help dialog', async () => {
+    await go('stage-4');
+    const killN3 = async () => {
+      for (const key of ['3', 'k']) await page.keyboard.press(key);
+    };
+    await page.locator('#help').press('Enter');
+    await page.locator('#dialog h2').waitFor();
+    await killN3();
+    expect(await page.locator('#answer').textContent()).to.equal('');
+    await page.keyboard.press('Escape');
+    await page.locator('#dialog').waitFor({ state: 'hidden' });
+    await killN3();
+    await page.locator('.node.killed[data-node=n3]').waitFor();
+  });
+
+  it('Escape leaves the command box', async () => {
+    await go('stage-2');
+    await page.keyboard.press('/');
+    expect(await page.locator('#line:focus').count()).to.equal(1);
+    await page.keyboard.press('Escape');
+    expect(await page.locator('#line:focus').count()).to.equal(0);
+  });
+
+  it('an event keeps the focus when Enter rewinds to it', async () => {
+    await go('stage-7');
+    await page.locator('#events li:has-text("leads term")').waitFor();
+    await page.locator('#events button').last().press('Enter');
+    await page.locator('#events li:has-text("leads term")').waitFor({ state: 'detached' });
+    expect(await page.locator('#events button:focus').count()).to.equal(1);
+  });
+
+  it('a tab keeps the focus when Enter opens it', async () => {
+    await page.locator('#tabs button:text-is("Sandbox")').focus();
+    await page.locator('#tabs button:text-is("Stories")').press('Enter');
+    await page.locator('#guide select').waitFor();
+    expect(await focusedText()).to.equal('Stories');
+  });
+
+  it('the arrow keys move through the other stories, and only Enter opens one', async () => {
+    await go('figure-7');
+    await page.locator('#guide h2:has-text("Figure 7")').waitFor();
+    const third = await page.locator('#guide optgroup option').nth(2).getAttribute('value');
+    await page.locator('#guide select').press('ArrowDown');
+    for (let count = 0; count < 3; count += 1) await page.keyboard.press('ArrowDown');
+    expect(await page.evaluate('location.hash')).to.equal('#figure-7');
+    await page.keyboard.press('Enter');
+    await page.waitForURL(`**/#${third}`);
+  });
+
+  it('a story ignores the shortcuts of commands', async () => {
+    await go('figure-8-overwritten');
+    await page.locator('#guide h2:has-text("Figure 8")').waitFor();
+    await page.locator('#help').press('w');
+    expect(await page.locator('#answer').textContent()).to.equal('');
+  });
+
   it('Cut off and Heal links hand the focus to each other', async () => {
     await go('stage-6');
     await page.locator('.node[data-node=n2]').click();

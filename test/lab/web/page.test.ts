@@ -128,9 +128,6 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       lab = await LabProgram.start(['8']);
       address = /http:\/\/\S+token=\S+/.exec(lab.output)?.[0] ?? '';
       page = await open(address);
-      // Wait for the live cluster. Until the lab responds, the page shows no clock, or a simulation with a time slider.
-      await page.locator('.clock').waitFor();
-      await page.locator('.track').waitFor({ state: 'hidden' });
       await until('a leader is shown', async () => (await leaders(page)).length === 1);
     });
 
@@ -224,6 +221,20 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       await other.locator('#guide:has-text("These nodes run in your browser")').waitFor();
       await finishRequest(other, route, 'continue');
       expect(await other.locator('#answer').textContent()).to.equal('');
+    });
+
+    it('a wrong token is reported, and no other cluster is shown in place of the lab', async () => {
+      const other = await openExtraPage();
+      await other.goto(`${address}0`);
+      await other.locator('#guide:has-text("The token in this address is wrong")').waitFor();
+      expect(await other.locator('.node').count()).to.equal(0);
+    });
+
+    it('the arrow keys do not stop the clock of real nodes', async () => {
+      await page.locator('#line').blur();
+      await page.keyboard.press('ArrowLeft');
+      await page.evaluate('new Promise(requestAnimationFrame)');
+      expect(await page.locator('#time .main').getAttribute('aria-label')).to.equal('Stop');
     });
 
     it('slow motion makes single messages of real nodes visible', async () => {
