@@ -6,8 +6,9 @@ import {
   HighlightStyle,
   syntaxHighlighting,
 } from '@codemirror/language';
-import { EditorState } from '@codemirror/state';
-import { EditorView, highlightSpecialChars, keymap, lineNumbers } from '@codemirror/view';
+import { openSearchPanel, search, searchKeymap } from '@codemirror/search';
+import { Compartment, EditorState, type Extension, Text } from '@codemirror/state';
+import { EditorView, highlightSpecialChars, keymap, lineNumbers, runScopeHandlers } from '@codemirror/view';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import { protectCiphertext } from './ciphertext.ts';
 
@@ -20,6 +21,12 @@ const HIGHLIGHT_STYLE = HighlightStyle.define(
     return name === undefined ? [] : [{ tag, class: name === 'string' ? 'token-string' : 'token-literal' }];
   }),
 );
+
+/** The scope of the shortcuts that also act while the focus is elsewhere on the page. */
+const PAGE_SCOPE = 'page';
+
+/** The extensions that start anew with each text, such as the undo history. An open search outlasts them. */
+const PER_TEXT = new Compartment();
 
 interface EditorProps {
   readonly label: string;
@@ -40,45 +47,85 @@ export function Editor(props: EditorProps) {
   const { value, isReadOnly } = props;
 
   useLayoutEffect(() => {
+    const editor = createView(parent.current as Element, props.label, () => latest.current.onSave());
+    view.current = editor;
+    const runShortcut = (event: KeyboardEvent) => {
+      if (event.defaultPrevented || document.querySelector('dialog[open]') !== null) return;
+      if (runScopeHandlers(editor, event, PAGE_SCOPE)) event.preventDefault();
+    };
+    addEventListener('keydown', runShortcut);
+    return () => {
+      removeEventListener('keydown', runShortcut);
+      editor.destroy();
+    };
+  }, []);
+  useLayoutEffect(() => {
     if (shown.current?.value === value && shown.current.isReadOnly === isReadOnly) return;
     shown.current = { value, isReadOnly };
-    const isCrlf = value.includes('\r\n') && !/\r(?!\n)|(?<!\r)\n/.test(value);
-    const save = () => {
-      latest.current.onSave();
-      return true;
-    };
-    const state = EditorState.create({
-      doc: value,
-      extensions: [
-        // With mixed line endings, each carriage return is a visible character.
-        value.includes('\r') && !isCrlf ? EditorState.lineSeparator.of('\n') : [],
-        /^\s*[[{]/.test(value) ? [json(), syntaxHighlighting(HIGHLIGHT_STYLE), bracketMatching()] : [],
-        lineNumbers(),
-        highlightSpecialChars(),
-        history(),
-        keymap.of([
-          { key: 'Mod-s', run: save },
-          { key: 'Mod-Enter', run: save },
-          ...defaultKeymap,
-          ...historyKeymap,
-        ]),
-        EditorState.readOnly.of(isReadOnly),
-        protectCiphertext,
-        EditorView.lineWrapping,
-        EditorView.cspNonce.of(STYLE_NONCE),
-        EditorView.contentAttributes.of({ 'aria-label': props.label, tabindex: '0' }),
-        EditorView.updateListener.of(({ docChanged, state: { doc } }) => {
-          if (!docChanged) return;
-          shown.current = { value: doc.sliceString(0, doc.length, isCrlf ? '\r\n' : '\n'), isReadOnly };
-          latest.current.onChange(shown.current.value);
-        }),
-      ],
+    showText(view.current as EditorView, value, isReadOnly, edited => {
+      shown.current = { value: edited, isReadOnly };
+      latest.current.onChange(edited);
     });
-    if (view.current === undefined)
-      view.current = new EditorView({ state, parent: parent.current as Element });
-    else view.current.setState(state);
   }, [value, isReadOnly]);
-  useLayoutEffect(() => () => view.current?.destroy(), []);
 
   return <div class="editor" ref={parent} />;
+}
+
+function createView(parent: Element, label: string, onSave: () => void): EditorView {
+  const save = () => {
+    onSave();
+    return true;
+  };
+  return new EditorView({
+    parent,
+    extensions: [
+      PER_TEXT.of([]),
+      lineNumbers(),
+      highlightSpecialChars(),
+      search({ top: true }),
+      keymap.of([
+        // The browser's own search would find only the lines in view, since no others are rendered.
+        { key: 'Mod-f', run: openSearchPanel, scope: PAGE_SCOPE },
+        { key: 'Mod-s', run: save, scope: PAGE_SCOPE },
+        { key: 'Mod-Enter', run: save },
+        ...searchKeymap,
+        ...defaultKeymap,
+        ...historyKeymap,
+      ]),
+      EditorView.lineWrapping,
+      EditorView.cspNonce.of(STYLE_NONCE),
+      EditorView.contentAttributes.of({ 'aria-label': label, tabindex: '0' }),
+    ],
+  });
+}
+
+/** Replaces the text, which is neither reported as an edit nor can be undone. The scroll position stays. */
+function showText(
+  view: EditorView,
+  value: string,
+  isReadOnly: boolean,
+  onEdit: (value: string) => void,
+): void {
+  const isCrlf = value.includes('\r\n') && !/\r(?!\n)|(?<!\r)\n/.test(value);
+  const lineEnding = isCrlf ? '\r\n' : '\n';
+  const text = Text.of(value.split(lineEnding));
+  const extensions: Extension = [
+    // With mixed line endings, each carriage return is a visible character.
+    value.includes('\r') && !isCrlf ? EditorState.lineSeparator.of('\n') : [],
+    /^\s*[[{]/.test(value) ? [json(), syntaxHighlighting(HIGHLIGHT_STYLE), bracketMatching()] : [],
+    history(),
+    EditorState.readOnly.of(isReadOnly),
+    protectCiphertext,
+    EditorView.updateListener.of(({ docChanged, state: { doc } }) => {
+      if (docChanged) onEdit(doc.sliceString(0, doc.length, lineEnding));
+    }),
+  ];
+  const [scrollPosition, { doc, selection }] = [view.scrollSnapshot(), view.state];
+  view.dispatch({ effects: PER_TEXT.reconfigure([]) });
+  view.dispatch({
+    changes: { from: 0, to: doc.length, insert: text },
+    selection: { anchor: Math.min(selection.main.head, text.length) },
+    effects: scrollPosition,
+  });
+  view.dispatch({ effects: PER_TEXT.reconfigure(extensions) });
 }

@@ -303,6 +303,25 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     }
   });
 
+  it('Ctrl-F finds a line of a document that is not rendered, also while the document changes', async () => {
+    await set('/long/lines', `${'filler\n'.repeat(5_000)}needle\n`);
+    await open('prefix', '/long/', '&document');
+    await shows('filler');
+    expect(await page.locator('main').textContent()).not.to.contain('needle');
+    await page.keyboard.press('ControlOrMeta+f');
+    await page.getByRole('textbox', { name: 'Find' }).and(page.locator(':focus')).waitFor();
+    await page.keyboard.type('nee');
+    await set('/long/first', 'arrived');
+    await shows('arrived');
+    await page.keyboard.type('dle\n');
+    await page.locator('.cm-searchMatch-selected').getByText('needle').waitFor();
+    await page.keyboard.press('Escape');
+    await page.locator('.cm-content:focus').waitFor();
+    await page.keyboard.press('ControlOrMeta+z');
+    expect(await button('Discard').isDisabled(), 'a change in the store is no edit').to.equal(true);
+    await admin.remove({ prefix: '/long/' });
+  });
+
   it('a binary value is shown as bytes, and is replaced with a file', async () => {
     await set('/binary', 'data:application/octet-stream;base64,/wAB');
     await open('key', '/binary');
@@ -619,6 +638,8 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await replaceText('{"a": 3,\n"b": "text"');
     await set('/axe/json', '{}');
     await page.getByRole('alert').getByText('Revision').waitFor();
+    await page.keyboard.press('ControlOrMeta+f');
+    await page.getByRole('textbox', { name: 'Find' }).pressSequentially('text');
     await check('editor');
     await button('Keep my text').click();
     await button('Review and save…').click();
