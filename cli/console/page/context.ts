@@ -7,6 +7,8 @@ import type { Session } from '../api.ts';
 export interface Draft {
   readonly value: string;
   readonly mod: number;
+  /** The lease that the key had when the edit started. */
+  readonly lease?: string | undefined;
 }
 
 interface ConsoleState {

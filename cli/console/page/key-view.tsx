@@ -34,8 +34,13 @@ export function KeyView({ path }: { path: string }) {
   const hasConflict = draft !== undefined && draft.mod !== stored.mod;
   const canSave = draft !== undefined && !hasConflict;
   const edit = (text: string) =>
-    setDraft(path, text === storedValue ? undefined : { value: text, mod: draft?.mod ?? stored.mod });
-  const review = () => canSave && setEditToSave({ key: path, ...draft });
+    setDraft(
+      path,
+      text === storedValue
+        ? undefined
+        : { ...(draft ?? { mod: stored.mod, lease: entry.lease }), value: text },
+    );
+  const review = () => canSave && setEditToSave({ key: path, value: draft.value, mod: draft.mod });
 
   return (
     <>
@@ -93,6 +98,7 @@ export function KeyView({ path }: { path: string }) {
         <SaveDialog
           edit={editToSave}
           lease={entry.lease}
+          formerLease={draft?.lease}
           reveal={reveal}
           onSaved={mod => {
             setSaved({ value: editToSave.value, mod });

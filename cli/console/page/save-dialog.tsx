@@ -10,6 +10,8 @@ import { call } from './requests.ts';
 interface SaveDialogProps {
   readonly edit: Edit;
   readonly lease?: string | undefined;
+  /** The lease that the key had when the edit started. */
+  readonly formerLease?: string | undefined;
   /** Whether the user has revealed the current value. */
   readonly reveal?: boolean;
   onSaved(rev: number): void;
@@ -17,7 +19,7 @@ interface SaveDialogProps {
 }
 
 /** Shows the diff and the validation result of an edit, and saves it if the key is still at the edit's revision. */
-export function SaveDialog({ edit, lease, reveal = false, onSaved, onClose }: SaveDialogProps) {
+export function SaveDialog({ edit, lease, formerLease, reveal = false, onSaved, onClose }: SaveDialogProps) {
   const { announce } = useConsole();
   const { data: review, error } = useQuery('review', { ...edit, reveal });
   const [keepsLease, setKeepsLease] = useState(true);
@@ -56,6 +58,12 @@ export function SaveDialog({ edit, lease, reveal = false, onSaved, onClose }: Sa
                 <input type="checkbox" checked={acceptsType} onChange={() => setAcceptsType(!acceptsType)} />
                 Change the value {review.typeChange}
               </label>
+            </Notice>
+          )}
+          {lease === undefined && formerLease !== undefined && (
+            <Notice tone="warning">
+              This key had lease {formerLease} when you started to edit it. It is saved without a lease, so it
+              will not expire.
             </Notice>
           )}
           {lease !== undefined && (

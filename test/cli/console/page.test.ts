@@ -322,6 +322,26 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await admin.remove({ prefix: '/long/' });
   });
 
+  it('the review says that a key will not expire if its lease has ended during the edit', async () => {
+    const { lease } = await admin.grant(3_600);
+    await admin.set('/expiring', 'old', { lease });
+    await open('key', '/expiring');
+    await replaceText('new');
+    await button('Review and save…').click();
+    await dialog().getByText(`Keep the key attached to lease ${lease}`).waitFor();
+    expect(await dialog().textContent()).not.to.contain('will not expire');
+    await confirm('Cancel');
+    await admin.revoke(lease);
+    await button('Keep my text').click();
+    await editor().press('End');
+    await editor().pressSequentially('er');
+    await button('Review and save…').click();
+    await dialog().getByText('will not expire').waitFor();
+    await confirm('Create');
+    const { value, lease: newLease } = await admin.get('/expiring');
+    expect({ value, newLease }).to.deep.equal({ value: 'newer', newLease: undefined });
+  });
+
   it('a binary value is shown as bytes, and is replaced with a file', async () => {
     await set('/binary', 'data:application/octet-stream;base64,/wAB');
     await open('key', '/binary');
