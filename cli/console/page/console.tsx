@@ -7,6 +7,7 @@ import type { Session, Target } from '../api.ts';
 import type { KeyTree } from '../key-tree.ts';
 import { ClusterView } from './cluster-view.tsx';
 import { ConsoleContext, type Draft, isCovered } from './context.ts';
+import { keepFocusIn } from './focus.ts';
 import { type Query, useBrowserState, useInterval, useQuery, useUnloadWarning } from './hooks.ts';
 import { invalidate, useLiveKeys } from './live-keys.ts';
 import { NewKeyView } from './new-key-view.tsx';
@@ -158,4 +159,6 @@ function Header({ session, health, route, selected }: HeaderProps) {
   );
 }
 
-render(<App />, document.body.appendChild(Object.assign(document.createElement('div'), { id: 'app' })));
+const app = document.body.appendChild(Object.assign(document.createElement('div'), { id: 'app' }));
+render(<App />, app);
+keepFocusIn(app);

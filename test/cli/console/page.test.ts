@@ -66,6 +66,8 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
   const row = (path: string) => page.getByRole('tree').getByTitle(path, { exact: true });
   const shows = (text: string | RegExp) => page.locator('main').getByText(text).first().waitFor();
 
+  const focusedHeading = () => page.locator('h1:focus').textContent();
+
   async function open(kind: 'key' | 'prefix', path: string, suffix = ''): Promise<void> {
     await page.goto(`${consoleUrl}#${kind}=${encodeURIComponent(path)}${suffix}`);
     await eventually(`${path} is shown`, async () => (await page.locator('h1').textContent()) === path);
@@ -340,6 +342,25 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await confirm('Create');
     const { value, lease: newLease } = await admin.get('/expiring');
     expect({ value, newLease }).to.deep.equal({ value: 'newer', newLease: undefined });
+  });
+
+  it('the heading takes the focus from a control that is disabled or removed', async () => {
+    await set('/focus/key', 'old');
+    await open('prefix', '/focus/');
+    await page.locator('main').getByRole('link', { name: 'key', exact: true }).click();
+    expect(await focusedHeading(), 'after a link').to.equal('/focus/key');
+    await replaceText('new');
+    await save();
+    expect(await focusedHeading(), 'after a save').to.equal('/focus/key');
+    await replaceText('unwanted');
+    await button('Discard').click();
+    expect(await focusedHeading(), 'after a discard').to.equal('/focus/key');
+    await button('Delete…').click();
+    await confirm('Cancel');
+    await button('Delete…').and(page.locator(':focus')).waitFor();
+    await button('Delete…').click();
+    await confirm('Delete');
+    expect(await focusedHeading(), 'after a deletion').to.equal('/focus/key');
   });
 
   it('a binary value is shown as bytes, and is replaced with a file', async () => {
