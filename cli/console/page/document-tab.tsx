@@ -3,10 +3,10 @@ import type { DocumentEdit } from '../api.ts';
 import { isCovered, useConsole } from './context.ts';
 import { KeyChangeView } from './diff-view.tsx';
 import { useQuery } from './hooks.ts';
+import { useDraft } from './kept-state.ts';
 import { useFullReload, useLiveReload } from './live-keys.ts';
 import { ErrorNotice, formatCount, Notice, Pending, PrefixName } from './parts.tsx';
 import { PlanDialog } from './plan-dialog.tsx';
-import { usePrefixDraft } from './prefix-drafts.ts';
 import { call } from './requests.ts';
 import { linkTo } from './routes.ts';
 import { ValueField } from './value-field.tsx';
@@ -21,7 +21,7 @@ interface DocumentDraft extends DocumentEdit {
 /** All keys of a prefix as one text. It follows the store until the user types; from then on, a change is a conflict. */
 export function DocumentTab({ prefix }: { prefix: string }) {
   const { session } = useConsole();
-  const { draft, setDraft, clearSubmitted } = usePrefixDraft<DocumentDraft>('document', prefix);
+  const { draft, setDraft, clearSubmitted } = useDraft<DocumentDraft>(`document ${prefix}`);
   const [format, setFormat] = useState(draft?.format ?? 'yaml');
   const [reviewed, setReviewed] = useState<DocumentDraft>();
   const query = useQuery('document', { prefix, format });

@@ -1,22 +1,34 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { Edit } from '../api.ts';
-import { useSettled, useUnloadWarning } from './hooks.ts';
+import { useSettled } from './hooks.ts';
+import { useDraft } from './kept-state.ts';
 import { KeyRulesView } from './key-rules-view.tsx';
 import { linkTo } from './routes.ts';
 import { SaveDialog } from './save-dialog.tsx';
 import { ValueField } from './value-field.tsx';
 
+interface NewKeyDraft {
+  /** The name that the form started with. */
+  readonly prefix: string;
+  readonly key: string;
+  readonly value: string;
+}
+
+/** All prefixes share one draft, so that *New key* leads back to it from any page. */
 export function NewKeyView({ prefix }: { prefix: string }) {
-  const [key, setKey] = useState(prefix);
-  const [value, setValue] = useState('');
+  const { draft, setDraft, clearSubmitted } = useDraft<NewKeyDraft>('new key');
+  const form = draft ?? { prefix, key: prefix, value: '' };
+  const { key, value } = form;
+  const update = (next: NewKeyDraft) => setDraft(next.key === prefix && next.value === '' ? undefined : next);
+  const setValue = (text: string) => update({ ...form, value: text });
   const [edit, setEdit] = useState<Edit>();
   const input = useRef<HTMLInputElement>(null);
   useLayoutEffect(() => input.current?.focus(), []);
   const settledKey = useSettled(key);
-  useUnloadWarning(value !== '');
-  const isNamed = key !== '' && !(key === prefix && prefix.endsWith('/'));
+  const isNamed = key !== '' && !(key === form.prefix && key.endsWith('/'));
   const review = () => isNamed && setEdit({ key, value, mod: 0 });
   const openKey = (path: string) => {
+    clearSubmitted(draft);
     // The input is unmounted if the user has navigated away while the write was pending.
     if (input.current !== null) location.replace(linkTo({ path, isPrefix: false }));
   };
@@ -31,7 +43,7 @@ export function NewKeyView({ prefix }: { prefix: string }) {
           spellcheck={false}
           autocapitalize="off"
           value={key}
-          onInput={event => setKey(event.currentTarget.value)}
+          onInput={event => update({ ...form, key: event.currentTarget.value })}
         />
       </label>
       <KeyRulesView path={settledKey} value={value} onChoose={setValue} />
@@ -39,6 +51,9 @@ export function NewKeyView({ prefix }: { prefix: string }) {
       <div class="actions">
         <button type="button" class="primary" disabled={!isNamed} onClick={review}>
           Review and create…
+        </button>
+        <button type="button" disabled={draft === undefined} onClick={() => setDraft(undefined)}>
+          Discard
         </button>
       </div>
       {edit && (

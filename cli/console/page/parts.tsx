@@ -2,6 +2,7 @@ import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { escapeInvisible } from '../../../src/wire/text.ts';
 import { useAction } from './hooks.ts';
+import { useKeptState } from './kept-state.ts';
 import type { ApiError } from './requests.ts';
 
 export function formatCount(count: number, noun: string): string {
@@ -91,7 +92,9 @@ export function WriteDialog(props: WriteDialogProps) {
     onClose,
   } = props;
   const dialog = useRef<HTMLDialogElement>(null);
-  const [message, setMessage] = useState('');
+  // After a conflict, the user must open the dialog again.
+  const [unwrittenMessage, setUnwrittenMessage] = useKeptState(`message ${action} ${location.hash}`, '');
+  const [message, setMessage] = useState(unwrittenMessage);
   const { isBusy, error, run } = useAction();
   useLayoutEffect(() => {
     dialog.current?.showModal();
@@ -101,7 +104,9 @@ export function WriteDialog(props: WriteDialogProps) {
     event.preventDefault();
     if (!canWrite) return;
     void run(async () => {
+      setUnwrittenMessage(message);
       await write(message.trim());
+      setUnwrittenMessage('');
       dialog.current?.close();
     });
   };

@@ -4,10 +4,10 @@ import type { PolicyEdit, PolicyTexts, PolicyView } from '../api.ts';
 import { policyTextsOf } from '../policy-texts.ts';
 import { isCovered, useConsole } from './context.ts';
 import { useQuery } from './hooks.ts';
+import { useDraft } from './kept-state.ts';
 import { useFullReload } from './live-keys.ts';
 import { ErrorNotice, formatCount, Notice, PrefixName, Remarks } from './parts.tsx';
 import { PolicyDialog, SETTING_LABELS } from './policy-dialog.tsx';
-import { usePrefixDraft } from './prefix-drafts.ts';
 import { linkTo } from './routes.ts';
 import { ValueField } from './value-field.tsx';
 
@@ -123,9 +123,8 @@ function CommandLineSettings({ policy }: { policy: PolicyView }) {
 /** Shows the stored policy until the user types. `original` separates the user's edits from concurrent ones. */
 function PolicyForm({ prefix, policy }: { prefix: string; policy: PolicyView | undefined }) {
   const isReadOnly = !useConsole().session.canSetPolicies;
-  const { draft, setDraft, clearSubmitted } = usePrefixDraft<{ original: PolicyTexts; edit: PolicyEdit }>(
-    'policy',
-    prefix,
+  const { draft, setDraft, clearSubmitted } = useDraft<{ original: PolicyTexts; edit: PolicyEdit }>(
+    `policy ${prefix}`,
   );
   const [reviewed, setReviewed] = useState<PolicyEdit>();
   const storedTexts = policyTextsOf(policy);

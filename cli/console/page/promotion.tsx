@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks';
 import type { ConsoleApi } from '../api.ts';
 import { useQuery } from './hooks.ts';
+import { useKeptState } from './kept-state.ts';
 import { PrefixName } from './parts.tsx';
 import { PlanDialog } from './plan-dialog.tsx';
 
@@ -12,8 +13,9 @@ interface PromotionProps {
 
 /** A form with the options of `raftline promote`. Submitting it opens a dialog with the resulting plan. */
 export function Promotion({ source, target, hasDifferences }: PromotionProps) {
-  const [exclude, setExclude] = useState('');
-  const [prune, setPrune] = useState(false);
+  const sides = JSON.stringify([source, target]);
+  const [exclude, setExclude] = useKeptState(`exclude ${sides}`, '');
+  const [prune, setPrune] = useKeptState(`prune ${sides}`, false);
   const [isReviewing, setReviewing] = useState(false);
   const submit = (event: Event) => {
     event.preventDefault();

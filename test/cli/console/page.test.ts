@@ -215,14 +215,21 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await dialog().getByText('theirs').waitFor();
 
     await set('/race', 'during the review');
+    await page.getByLabel('Message').fill('my reason');
     await button('Save').click();
     await shows('Nothing was written. Someone else has changed this key.');
+    await dialog().locator(':focus').waitFor();
     await confirm('Cancel');
     expect(await storedValue('/race')).to.equal('during the review');
     expect(await editor().textContent()).to.equal('mine');
     await button('Keep my text').click();
     await save();
     expect(await storedValue('/race')).to.equal('mine');
+    expect((await admin.history('/race')).events.at(-1)).to.include({ message: 'my reason' });
+    await replaceText('next');
+    await button('Review and save…').click();
+    expect(await page.getByLabel('Message').inputValue()).to.equal('');
+    await confirm('Save');
   });
 
   it('a change of type needs a confirmation, and unsaved text survives navigation', async () => {
@@ -361,6 +368,32 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await button('Delete…').click();
     await confirm('Delete');
     expect(await focusedHeading(), 'after a deletion').to.equal('/focus/key');
+  });
+
+  it('a new key survives navigation until it is created or discarded', async () => {
+    const name = page.getByLabel('Key', { exact: true });
+    const fields = async () => ({ name: await name.inputValue(), value: await editor().textContent() });
+    const startKey = () => page.getByRole('link', { name: 'New key' }).click();
+    await set('/drafted/other/key', 'x');
+    await open('prefix', '/drafted/');
+    await startKey();
+    await name.fill('/drafted/new');
+    await replaceText('typed');
+    await open('key', '/drafted/other/key');
+    await page.goBack();
+    expect(await fields()).to.deep.equal({ name: '/drafted/new', value: 'typed' });
+    await open('key', '/drafted/other/key');
+    await startKey();
+    await button('Review and create…').click();
+    await confirm('Create');
+    expect(await storedValue('/drafted/new')).to.equal('typed');
+    await shows('Version 1');
+    await startKey();
+    expect(await fields()).to.deep.equal({ name: '/drafted/', value: '' });
+    await replaceText('unwanted');
+    await button('Discard').click();
+    await button('Discard').and(page.locator(':disabled')).waitFor();
+    expect(await fields()).to.deep.equal({ name: '/drafted/', value: '' });
   });
 
   it('a binary value is shown as bytes, and is replaced with a file', async () => {
@@ -580,6 +613,10 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await shows('The two differ in 3 keys.');
     await page.getByLabel('Exclude').fill('db/*');
     await page.getByLabel('Remove keys').check();
+    // The options survive a look at one of the keys.
+    await page.locator('main').getByRole('link', { name: 'db/host' }).click();
+    await editor().waitFor();
+    await page.goBack();
     await button('Review and promote…').click();
     await shows('This changes 2 keys in one revision.');
     await set('/staging/size', 'edited later');
