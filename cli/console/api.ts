@@ -185,6 +185,7 @@ export interface DocumentEdit extends DocumentName {
 }
 
 export interface DocumentView {
+  readonly format: string;
   readonly text: string;
   /** Changes whenever a key under the prefix changes, unless that key has a lease. */
   readonly version: string;
@@ -270,6 +271,8 @@ export interface PlanPreview {
   readonly leasedKeys: number;
   /** Says which encrypted and pinned keys are left alone. */
   readonly leftAlone?: string | undefined;
+  /** For an edited document: what the user must confirm, as in `of /app/port from a number to text`. */
+  readonly typeChanges: readonly string[];
   readonly warnings: readonly string[];
   /** Why the cluster would reject the change: a schema, a permission or a quota. */
   readonly rejections: readonly string[];

@@ -4,7 +4,6 @@ import { describeKey } from '../../client/tooling/read/reader.ts';
 import { hasOutlineName } from '../../config/document/listing.ts';
 import { isOutline } from '../../config/engine/read.ts';
 import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
-import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
@@ -29,8 +28,8 @@ import { readPermissions, withRecordsLast } from './permissions.ts';
 import { reviewPolicy, savePolicy, viewOf } from './policy-edits.ts';
 import { remarksOf } from './remarks.ts';
 import { parsePatternField } from './request-fields.ts';
+import { typeChangeOf } from './type-changes.ts';
 import { searchValues } from './value-search.ts';
-import { typeOfValue } from './value-type.ts';
 
 const MAX_CHILDREN = 200;
 const MAX_PREVIEW_CHARS = 200;
@@ -162,7 +161,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       if (current.lease === undefined) warnings.push(...(await applyWarningsOf(currentClient(), [key])));
       return {
         diff,
-        typeChange: typeChangeOf(current.value, value, isString),
+        typeChange: typeChangeOf({ before: current.value, after: value }, isString, isString),
         rejections,
         ...(warnings.length > 0 && { warnings }),
       };
@@ -275,15 +274,6 @@ async function latestEvents(
   }
   // The sort is stable, so the keys of one revision stay in order.
   return events.slice(-count).sort((a, b) => b.rev - a.rev);
-}
-
-function typeChangeOf(before: string | null, after: string, isString: boolean): string | undefined {
-  const [from, to] = [typeOfValue(before ?? after, isString), typeOfValue(after, isString)];
-  if (from === to) return undefined;
-  const fault = from.includes('JSON') && to === 'text' ? findJsonFault(after) : undefined;
-  const hint =
-    fault === undefined ? '' : ` (invalid JSON at ${describePosition(after, fault.at)}: ${fault.reason})`;
-  return `from ${from} to ${to}${hint}`;
 }
 
 function previewOf(value: string): string {

@@ -11,7 +11,9 @@ import {
 import { keyPrefix } from '../options/prefix.ts';
 import { sendRequest } from '../program/command-context.ts';
 import type { DocumentEdit, DocumentName, DocumentView } from './api.ts';
-import type { LocatedPlan } from './pending-plans.ts';
+import { type LocatedPlan, writesOf } from './pending-plans.ts';
+import { previewWrites } from './prefix-texts.ts';
+import { typeChangesIn } from './type-changes.ts';
 
 export async function openDocument(client: Client, { prefix, format }: DocumentName): Promise<DocumentView> {
   const { rev } = await sendRequest({ client }, 'list', { prefix: keyPrefix(prefix), limit: 1 });
@@ -22,7 +24,15 @@ export async function openDocument(client: Client, { prefix, format }: DocumentN
   // One document cannot hold both `app` and `/app`, which would have the same name.
   const unnamed = document.unnamed.filter(key => prefix !== '' || !key.startsWith('/'));
   const keysBelowSlash = document.unnamed.length - unnamed.length;
-  return { text, version, rev, mask, keysBelowSlash, omissions: describeOmissions({ ...document, unnamed }) };
+  return {
+    format,
+    text,
+    version,
+    rev,
+    mask,
+    keysBelowSlash,
+    omissions: describeOmissions({ ...document, unnamed }),
+  };
 }
 
 export async function planDocumentEdit(client: Client, edit: DocumentEdit): Promise<LocatedPlan> {
@@ -32,7 +42,8 @@ export async function planDocumentEdit(client: Client, edit: DocumentEdit): Prom
     { prefix, format: formatOf(edit.format), version: edit.version },
     edit.text,
   );
-  return { ...planned, target: prefix, source: prefix };
+  const typeChanges = typeChangesIn(await previewWrites(client, prefix, writesOf(planned.plan, prefix)));
+  return { ...planned, target: prefix, source: prefix, typeChanges };
 }
 
 function formatOf(name: string): DocumentFormat {

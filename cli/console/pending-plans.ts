@@ -13,6 +13,7 @@ import type { Diff, PlanPreview } from './api.ts';
 import { applyWarningsOf } from './applied-layers.ts';
 import { diffOf, listedDiffs } from './diffs.ts';
 import { describeViolations, hasMaskedMembers, readMasking, rethrowMasked } from './masks.ts';
+import type { Writes } from './prefix-texts.ts';
 
 /** A plan, with the prefix that it writes to (`target`) and the prefix that its values come from (`source`). */
 export interface LocatedPlan extends PlanWithFindings {
@@ -21,6 +22,7 @@ export interface LocatedPlan extends PlanWithFindings {
   /** Set if the plan has already been validated against the schemas. */
   readonly violations?: readonly Violation[];
   readonly warnings?: readonly string[];
+  readonly typeChanges?: readonly string[];
 }
 
 /** The oldest plan is dropped first. */
@@ -64,6 +66,7 @@ export class PendingPlans {
       changes,
       leasedKeys: plan.leased.length,
       leftAlone: describeLeftAlone(plan, target),
+      typeChanges: located.typeChanges ?? [],
       warnings: [...warningsOf(located), ...applyWarnings],
       rejections: await this.#rejectionsOf(located, maskedWrites),
     };
@@ -121,6 +124,10 @@ export class PendingPlans {
       throw error;
     }
   }
+}
+
+export function writesOf({ differences }: LocatedPlan['plan'], target: string): Writes {
+  return new Map(differences.map(difference => [keyOf(target, difference), difference.after]));
 }
 
 function keyOf(target: string, { key, path }: Difference): string {

@@ -22,9 +22,11 @@ interface DocumentDraft extends DocumentEdit {
 export function DocumentTab({ prefix }: { prefix: string }) {
   const { session } = useConsole();
   const { draft, setDraft, clearSubmitted } = useDraft<DocumentDraft>(`document ${prefix}`);
-  const [format, setFormat] = useState(draft?.format ?? 'yaml');
+  const [chosenFormat, setFormat] = useState(draft?.format ?? 'yaml');
+  const format = draft?.format ?? chosenFormat;
   const [reviewed, setReviewed] = useState<DocumentDraft>();
-  const query = useQuery('document', { prefix, format });
+  // The text stays until it arrives in another format, so that the radio buttons keep the focus.
+  const query = useQuery('document', { prefix, format }, prefix);
   // Do not reload a prefix that is too large, since the read would fail again after each change.
   const isTooLarge = query.error?.code === 'TOO_LARGE';
   useLiveReload(isTooLarge ? { ...query, reload: () => {} } : query, { path: prefix, isPrefix: true });
@@ -32,7 +34,7 @@ export function DocumentTab({ prefix }: { prefix: string }) {
   if (stored === undefined) return <Pending error={query.error} />;
 
   const canWrite = isCovered(session.writable, prefix);
-  const base = { prefix, format, version: stored.version, rev: stored.rev };
+  const base = { prefix, format: stored.format, version: stored.version, rev: stored.rev };
   const hasConflict = draft !== undefined && draft.version !== stored.version;
   const canSave = draft !== undefined && !hasConflict;
   const edit = (text: string) => setDraft(text === stored.text ? undefined : { ...(draft ?? base), text });
@@ -73,7 +75,10 @@ export function DocumentTab({ prefix }: { prefix: string }) {
           </p>
           <ChangesSince key={stored.version} prefix={prefix} rev={draft.rev} />
           <div class="actions">
-            <button type="button" onClick={() => setDraft({ ...draft, ...base })}>
+            <button
+              type="button"
+              onClick={() => setDraft({ ...draft, version: stored.version, rev: stored.rev })}
+            >
               Keep my text
             </button>
             <button type="button" onClick={() => setDraft(undefined)}>
@@ -83,7 +88,7 @@ export function DocumentTab({ prefix }: { prefix: string }) {
         </Notice>
       )}
       <ValueField
-        path={`${prefix.replace(/\/$/, '') || 'keys'}.${format}`}
+        path={`${prefix.replace(/\/$/, '') || 'keys'}.${stored.format}`}
         label="Document"
         status={formats}
         value={draft?.text ?? stored.text}

@@ -49,6 +49,26 @@ export function Rejections({ reasons }: { reasons: readonly string[] }) {
   return <Remarks tone="error" heading="This change cannot be saved." remarks={reasons} />;
 }
 
+interface TypeConfirmationProps {
+  /** Phrases such as `from a number to text`. */
+  readonly changes: readonly string[];
+  readonly isAccepted: boolean;
+  onChange(isAccepted: boolean): void;
+}
+
+/** One checkbox for all changes of type, or nothing if there is none. */
+export function TypeConfirmation({ changes, isAccepted, onChange }: TypeConfirmationProps) {
+  if (changes.length === 0) return null;
+  return (
+    <Notice tone="warning">
+      <label>
+        <input type="checkbox" checked={isAccepted} onChange={() => onChange(!isAccepted)} />
+        <span class="message">{changes.map(change => `Change the value ${change}`).join('\n')}</span>
+      </label>
+    </Notice>
+  );
+}
+
 /** Like `KeyName`, but in a sentence, where the empty prefix needs words. */
 export function PrefixName({ prefix }: { prefix: string }) {
   return prefix === '' ? <>all keys</> : <KeyName path={prefix} />;

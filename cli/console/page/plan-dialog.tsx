@@ -1,10 +1,11 @@
 import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
 import type { PlanPreview } from '../api.ts';
 import { useConsole } from './context.ts';
 import { countChanges, KeyChangeView } from './diff-view.tsx';
 import type { Query } from './hooks.ts';
 import { invalidate } from './live-keys.ts';
-import { formatCount, Pending, Rejections, Remarks, WriteDialog } from './parts.tsx';
+import { formatCount, Pending, Rejections, Remarks, TypeConfirmation, WriteDialog } from './parts.tsx';
 import { call } from './requests.ts';
 
 interface PlanDialogProps {
@@ -22,7 +23,9 @@ export function PlanDialog(props: PlanDialogProps) {
   const { preview, title, action, outcome, onApplied, onClose } = props;
   const { announce } = useConsole();
   const { data, error } = preview;
-  const { plan = '', changes = [], warnings = [], rejections = [] } = data ?? {};
+  const { plan = '', changes = [], warnings = [], rejections = [], typeChanges = [] } = data ?? {};
+  const [acceptsTypes, setAcceptsTypes] = useState(false);
+  const isValid = rejections.length === 0;
   const write = async (message: string) => {
     const { rev } = await call('applyPlan', { plan, message }).finally(() => invalidate());
     announce(`${outcome} in revision ${rev}`);
@@ -33,7 +36,7 @@ export function PlanDialog(props: PlanDialogProps) {
     <WriteDialog
       title={title}
       action={action}
-      canWrite={changes.length > 0 && rejections.length === 0}
+      canWrite={changes.length > 0 && isValid && (typeChanges.length === 0 || acceptsTypes)}
       conflictMessage={`A key has changed since this diff was made. Cancel, and ${verb} again to see the new diff.`}
       write={write}
       onClose={onClose}
@@ -51,6 +54,9 @@ export function PlanDialog(props: PlanDialogProps) {
       )}
       <Rejections reasons={rejections} />
       <Remarks tone="warning" remarks={warnings} />
+      {isValid && (
+        <TypeConfirmation changes={typeChanges} isAccepted={acceptsTypes} onChange={setAcceptsTypes} />
+      )}
       {changes.map(change => (
         <KeyChangeView
           key={change.key}

@@ -4,7 +4,7 @@ import { useConsole } from './context.ts';
 import { DiffView } from './diff-view.tsx';
 import { useQuery } from './hooks.ts';
 import { invalidate } from './live-keys.ts';
-import { KeyName, Notice, Pending, Rejections, Remarks, WriteDialog } from './parts.tsx';
+import { KeyName, Notice, Pending, Rejections, Remarks, TypeConfirmation, WriteDialog } from './parts.tsx';
 import { call } from './requests.ts';
 
 interface SaveDialogProps {
@@ -53,12 +53,11 @@ export function SaveDialog({ edit, lease, formerLease, reveal = false, onSaved, 
           <Rejections reasons={review.rejections} />
           <Remarks tone="warning" remarks={review.warnings ?? []} />
           {isValid && review.typeChange && (
-            <Notice tone="warning">
-              <label>
-                <input type="checkbox" checked={acceptsType} onChange={() => setAcceptsType(!acceptsType)} />
-                Change the value {review.typeChange}
-              </label>
-            </Notice>
+            <TypeConfirmation
+              changes={[review.typeChange]}
+              isAccepted={acceptsType}
+              onChange={setAcceptsType}
+            />
           )}
           {lease === undefined && formerLease !== undefined && (
             <Notice tone="warning">

@@ -396,6 +396,23 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     expect(await fields()).to.deep.equal({ name: '/drafted/', value: '' });
   });
 
+  it('a change of type in a document needs a confirmation, and a change of format keeps the focus', async () => {
+    await set('/retyped/logo', 'data:application/octet-stream;base64,/wAB');
+    await open('prefix', '/retyped/', '&document');
+    await page.getByLabel('YAML').press('ArrowRight');
+    await shows('"logo"');
+    await page.getByLabel('JSON').and(page.locator(':focus')).waitFor();
+    const damaged = 'data:application/octet-stream;base64,/wA';
+    await page.getByRole('textbox', { name: 'Document' }).fill(JSON.stringify({ logo: damaged }));
+    await button('Review and save…').click();
+    const checkbox = page.getByLabel('Change the value of /retyped/logo from binary data to text');
+    await checkbox.waitFor();
+    expect(await button('Save').isDisabled()).to.equal(true);
+    await checkbox.check();
+    await confirm('Save');
+    expect(await storedValue('/retyped/logo')).to.equal(damaged);
+  });
+
   it('a binary value is shown as bytes, and is replaced with a file', async () => {
     await set('/binary', 'data:application/octet-stream;base64,/wAB');
     await open('key', '/binary');

@@ -170,6 +170,28 @@ describe(
     });
 
     describe('document', () => {
+      slow.it(
+        'an edit lists each value whose type changes, and takes a string in quotes for text',
+        async () => {
+          const outline = '{"version":"string"}';
+          const values = {
+            logo: BINARY,
+            port: '80',
+            size: '1',
+            version: '1.0',
+            '.raftline-outline': outline,
+          };
+          await setAll('/retyped/', values);
+          const edited = `logo: "${BINARY.slice(0, -1)}"\nport: 8O\nsize: 2\nversion: next\nadded: 1\n`;
+          expect((await planEdit('/retyped/', () => edited)).typeChanges).to.deep.equal([
+            'of /retyped/logo from binary data to text',
+            'of /retyped/port from a number to text',
+          ]);
+          const requoted = await planEdit('/retyped/', text => text.replace('1.0', '2.0'));
+          expect(requoted).to.deep.include({ typeChanges: [] });
+        },
+      );
+
       long.it(
         'an edit is one revision, and leaves masked, leased and binary values as they are',
         async () => {
