@@ -152,14 +152,16 @@ export interface Children {
 export interface Child extends Target {
   /** The start of the value; null for a prefix and for a sensitive value. */
   readonly preview: string | null;
+  readonly isEncrypted: boolean;
   readonly isLeased: boolean;
 }
 
 export interface SearchResult {
   readonly matches: readonly Match[];
   readonly hasMore: boolean;
-  /** The numbers of values that were not searched. */
+  /** The numbers of values that were not searched. Each value counts once. */
   readonly maskedValues: number;
+  readonly encryptedValues: number;
   readonly binaryValues: number;
 }
 
@@ -207,7 +209,8 @@ export interface DiffLine {
 
 /** A list of changes omits large diffs (`deferred`). The page requests those one by one. */
 export type Diff =
-  | { readonly state: 'masked' | 'deferred' }
+  | { readonly state: 'masked'; readonly isEncrypted?: true }
+  | { readonly state: 'deferred' }
   | { readonly state: 'shown'; readonly lines: readonly DiffLine[]; readonly omittedLines: number };
 
 export interface KeyChange {

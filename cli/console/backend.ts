@@ -110,6 +110,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
           path: key,
           isPrefix: value === null,
           preview: value === null || isMasked(key, value) ? null : previewOf(value),
+          isEncrypted: mayHoldCiphertext(value),
           isLeased: lease !== undefined,
         }));
       return { children, hasMore: next !== null };

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { decodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { diffLines } from '../review/line-diff.ts';
 import type { Diff, DiffLine } from './api.ts';
@@ -21,7 +22,11 @@ const LINE_TYPES: Readonly<Record<string, DiffLine['type']>> = {
 };
 
 export function diffOf(change: ValueChange, isMasked: boolean): Diff {
-  if (isMasked) return { state: 'masked' };
+  if (isMasked)
+    return {
+      state: 'masked',
+      ...(mayHoldCiphertext(change.after ?? change.before) && { isEncrypted: true }),
+    };
   const lines = linesOf(change);
   const omittedLines = Math.max(0, lines.length - MAX_DIFF_LINES);
   return { state: 'shown', lines: lines.slice(0, MAX_DIFF_LINES), omittedLines };

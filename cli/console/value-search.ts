@@ -1,5 +1,6 @@
 import type { Client } from '../../client/client.ts';
 import { isOutline } from '../../config/engine/read.ts';
+import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { isDataUrl } from '../../src/wire/binary-value.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { pagesOf } from '../program/command-context.ts';
@@ -23,7 +24,7 @@ export async function searchValues(client: Client, prefix: string, text: string)
   // Lowercasing would change the length of some texts, and so the position of the match.
   const pattern = new RegExp(text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'iu');
   const matches: Match[] = [];
-  const skipped = { maskedValues: 0, binaryValues: 0 };
+  const skipped = { maskedValues: 0, encryptedValues: 0, binaryValues: 0 };
   const fields = { prefix, values: true, limit: KEYS_PER_PAGE };
   for await (const { entries = [] } of pagesOf({ client }, 'list', 'after', fields)) {
     const isMasked = await readMasking(client, [prefix]);
@@ -31,7 +32,7 @@ export async function searchValues(client: Client, prefix: string, text: string)
       const { key } = entry;
       if (isOutline(key, entry.value)) continue;
       const value = entry.value ?? '';
-      if (isMasked(key, value)) skipped.maskedValues += 1;
+      if (isMasked(key, value)) skipped[mayHoldCiphertext(value) ? 'encryptedValues' : 'maskedValues'] += 1;
       else if (isDataUrl(value)) skipped.binaryValues += 1;
       else {
         const found = pattern.exec(value);

@@ -2,7 +2,7 @@ import { useState } from 'preact/hooks';
 import { escapeInvisible } from '../../../src/wire/text.ts';
 import type { Diff, DiffLine, KeyChange } from '../api.ts';
 import { useAction } from './hooks.ts';
-import { ErrorNotice, formatCount, KeyName } from './parts.tsx';
+import { ErrorNotice, formatCount, KeyName, secrecyOf } from './parts.tsx';
 
 /** How much of a long line is shown on each side of its change. */
 const CONTEXT_CHARS = 200;
@@ -29,7 +29,7 @@ function LoadableDiff({ diff, load }: DiffViewProps) {
     <div class="diff">
       {diff.state !== 'shown' && (
         <p class="diff-note">
-          {isMasked ? 'Sensitive value' : 'Not loaded'}
+          {isMasked ? `${secrecyOf(diff)} value` : 'Not loaded'}
           <button type="button" class="link" onClick={toggle}>
             {loaded !== undefined ? 'Hide' : isMasked ? 'Reveal' : 'Show diff'}
           </button>

@@ -6,7 +6,7 @@ import { ChangeList } from './history-view.tsx';
 import { useQuery } from './hooks.ts';
 import { KeyRulesView } from './key-rules-view.tsx';
 import { invalidate, useLiveReload } from './live-keys.ts';
-import { ErrorNotice, KeyName, Notice, Pending, WriteDialog } from './parts.tsx';
+import { ErrorNotice, KeyName, Notice, Pending, secrecyOf, WriteDialog } from './parts.tsx';
 import { call } from './requests.ts';
 import { SaveDialog } from './save-dialog.tsx';
 import { ValueField } from './value-field.tsx';
@@ -52,7 +52,9 @@ export function KeyView({ path }: { path: string }) {
         <Conflict path={path} draft={draft} currentMod={stored.mod} />
       )}
       {value === null ? (
-        <p class="placeholder">{exists ? 'This value is sensitive.' : 'This key does not exist.'}</p>
+        <p class="placeholder">
+          {exists ? `This value is ${secrecyOf(entry).toLowerCase()}.` : 'This key does not exist.'}
+        </p>
       ) : (
         <ValueField
           path={path}
@@ -126,7 +128,7 @@ function Facts({ entry, canWrite }: { entry: EntryView; canWrite: boolean }) {
       <li>Modified in revision {entry.mod}</li>
       <li>Created in revision {entry.create}</li>
       {entry.lease !== undefined && <li class="tag">Expires with lease {entry.lease}</li>}
-      {entry.isSensitive && <li class="tag">{entry.isEncrypted ? 'Encrypted' : 'Sensitive'}</li>}
+      {entry.isSensitive && <li class="tag">{secrecyOf(entry)}</li>}
       {!canWrite && <li class="tag">Read-only</li>}
     </ul>
   );

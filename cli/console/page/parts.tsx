@@ -9,6 +9,11 @@ export function formatCount(count: number, noun: string): string {
   return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`;
 }
 
+/** Why a value is masked. */
+export function secrecyOf({ isEncrypted }: { readonly isEncrypted?: boolean }): string {
+  return isEncrypted ? 'Encrypted' : 'Sensitive';
+}
+
 /** A key or prefix. Invisible characters are escaped, so that it cannot look like another one. */
 export function KeyName({ path }: { path: string }) {
   return <bdi class="key-name">{escapeInvisible(path)}</bdi>;

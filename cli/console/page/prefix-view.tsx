@@ -3,7 +3,7 @@ import { escapeInvisible } from '../../../src/wire/text.ts';
 import type { KeyTree } from '../key-tree.ts';
 import { useQuery, useSettled } from './hooks.ts';
 import { useLiveReload } from './live-keys.ts';
-import { ErrorNotice, formatCount, KeyName, KeyTable, Pending } from './parts.tsx';
+import { ErrorNotice, formatCount, KeyName, KeyTable, Pending, secrecyOf } from './parts.tsx';
 import { linkTo } from './routes.ts';
 import { SearchResults } from './search-results.tsx';
 
@@ -64,7 +64,7 @@ function Children({ prefix, tree }: PrefixViewProps) {
             <td>
               {child.isLeased && <span class="tag">Leased</span>}
               {child.preview !== null && <code>{escapeInvisible(child.preview)}</code>}
-              {child.preview === null && !child.isPrefix && <span class="tag">Sensitive</span>}
+              {child.preview === null && !child.isPrefix && <span class="tag">{secrecyOf(child)}</span>}
               {child.isPrefix && tree && (
                 <span class="muted">{formatCount(tree.count(child.path), 'key')}</span>
               )}

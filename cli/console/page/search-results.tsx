@@ -42,11 +42,12 @@ export function SearchResults({ prefix, text }: { prefix: string; text: string }
   );
 }
 
-function summarise({ matches, hasMore, maskedValues, binaryValues }: SearchResult): string {
+function summarise({ matches, hasMore, maskedValues, encryptedValues, binaryValues }: SearchResult): string {
   const count = matches.length === 0 ? 'no value' : formatCount(matches.length, 'value');
   const found = hasMore ? `These are the first ${matches.length} matches.` : `Found in ${count}.`;
   const skipped = [
     maskedValues > 0 && formatCount(maskedValues, 'sensitive value'),
+    encryptedValues > 0 && formatCount(encryptedValues, 'encrypted value'),
     binaryValues > 0 && formatCount(binaryValues, 'binary value'),
   ].filter(Boolean);
   return skipped.length === 0 ? found : `${found} The search skipped ${skipped.join(' and ')}.`;

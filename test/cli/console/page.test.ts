@@ -525,6 +525,23 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await admin.removePolicy('/sealed/');
   });
 
+  it('an encrypted value is called encrypted in every view, and a masked one sensitive', async () => {
+    const recipients = [(await generateKeyPair()).recipient];
+    await admin.setPolicy('/labels/', { encrypt: ['password'], sensitive: ['token'], recipients });
+    for (const name of ['password', 'token']) await set(`/labels/${name}`, 'hunter2');
+    await open('prefix', '/labels/');
+    await shows('Sensitive');
+    expect(await page.locator('.children .tag').allTextContents()).to.deep.equal(['Encrypted', 'Sensitive']);
+    await page.getByRole('searchbox', { name: 'Search values' }).fill('hunter');
+    await shows('The search skipped 1 sensitive value and 1 encrypted value.');
+    await open('key', '/labels/password');
+    await shows('This value is encrypted.');
+    await open('prefix', '/labels/', '&history');
+    await shows('Encrypted value');
+    await shows('Sensitive value');
+    await admin.removePolicy('/labels/');
+  });
+
   it('a loaded diff is hidden when a new policy makes its key sensitive', async () => {
     await set('/late-policy/token', `hunter4${'x'.repeat(10_000)}`);
     await open('key', '/late-policy/token', '&history');

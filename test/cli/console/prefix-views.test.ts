@@ -300,6 +300,7 @@ describe(
           matches: [],
           hasMore: false,
           maskedValues: 2,
+          encryptedValues: 0,
           binaryValues: 0,
         });
       });
