@@ -19,6 +19,7 @@ export interface ConsoleApi {
   /** Describes what `save` would do, without writing. */
   review(request: Edit & { reveal: boolean }): Promise<Review>;
   save(request: Edit & { keepLease: boolean; message: string }): Promise<{ rev: number }>;
+  reviewRemoval(request: { key: string }): Promise<{ warnings: readonly string[] }>;
   remove(request: { key: string; mod: number; message: string }): Promise<{ rev: number }>;
 
   compare(request: Sides): Promise<Comparison>;
@@ -133,15 +134,8 @@ export interface EntryView {
   readonly mod: number;
   readonly version: number;
   readonly lease: string | undefined;
-  /** Set if `apply` manages the key, and the user may read its record. */
-  readonly applied?: ApplyNotice;
-}
-
-export interface ApplyNotice {
-  /** Names the layer, with its manifest, file and commit. */
-  readonly source: string;
-  /** The same, and what a change of the key would do to the next run. */
-  readonly warning: string;
+  /** Names the layer, with its manifest, file and commit, if `apply` manages the key and the user may read its record. */
+  readonly source: string | undefined;
 }
 
 export interface Children {

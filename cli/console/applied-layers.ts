@@ -1,22 +1,34 @@
 /* Tells the user of the console that a key comes from a file, which `raftline apply` deploys. */
 import type { Client } from '../../client/client.ts';
-import { type AppliedLayer, findAppliedLayers } from '../../client/tooling/apply/applied-layers.ts';
+import { ignoring } from '../../client/errors.ts';
+import {
+  type AppliedLayer,
+  causesDrift,
+  findAppliedLayers,
+} from '../../client/tooling/apply/applied-layers.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import type { ApplyNotice } from './api.ts';
+import { loadJsonParser } from '../formats/settings.ts';
+import { previewWrites, type Writes } from './prefix-texts.ts';
 
 const SHORT_COMMIT_CHARS = 7;
+const ADVICE = 'Make this change in the file too, or the next deployment will stop at it.';
 
-/** One notice for each layer that has one of these keys. Leave out keys with a lease, which `apply` ignores. */
-export async function applyNoticesOf(client: Client, keys: readonly string[]): Promise<ApplyNotice[]> {
-  return (await findAppliedLayers(client, keys)).map(layer => {
-    const source = escapeInvisible(describeSource(layer));
-    const warning = `${source} Make this change in the file too, or the next deployment will stop at it.`;
-    return { source, warning };
-  });
+/** Names the layer of a key. Do not ask for a key with a lease, which `apply` ignores. */
+export async function applySourceOf(client: Client, key: string): Promise<string | undefined> {
+  const [layer] = await findAppliedLayers(client, [key]);
+  return layer && describeSource(layer);
 }
 
-export async function applyWarningsOf(client: Client, keys: readonly string[]): Promise<string[]> {
-  return (await applyNoticesOf(client, keys)).map(({ warning }) => warning);
+/** One warning for each layer whose next run would stop at these writes. Leave out keys with a lease. */
+export async function applyWarningsOf(client: Client, writes: Writes): Promise<string[]> {
+  const warnings: string[] = [];
+  for (const layer of await findAppliedLayers(client, [...writes.keys()])) {
+    // A user who may read only a part of the layer is always warned.
+    const texts = await previewWrites(client, layer.prefix, writes).catch(ignoring('DENIED'));
+    if (texts === undefined || causesDrift(layer, texts, await loadJsonParser()))
+      warnings.push(`${describeSource(layer)} ${ADVICE}`);
+  }
+  return warnings;
 }
 
 function describeSource({ prefix, name, file, commit, hadUncommittedChanges }: AppliedLayer): string {
@@ -26,5 +38,6 @@ function describeSource({ prefix, name, file, commit, hadUncommittedChanges }: A
     file && `file ${file}`,
     commit && `commit ${commit.slice(0, SHORT_COMMIT_CHARS)}${edits}`,
   ].filter(Boolean);
-  return `${prefix} is managed by raftline apply${facts.length > 0 ? `: ${facts.join(', ')}` : ''}.`;
+  const details = facts.length > 0 ? `: ${facts.join(', ')}` : '';
+  return escapeInvisible(`${prefix} is managed by raftline apply${details}.`);
 }

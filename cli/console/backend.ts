@@ -17,7 +17,7 @@ import { policiesOf, readingPoliciesOf, validatingPoliciesOf } from '../review/p
 import type { Masking } from '../review/sensitive.ts';
 import { findViolations } from '../review/violations.ts';
 import type { ConsoleApi, HistoryEntry, Target } from './api.ts';
-import { applyNoticesOf, applyWarningsOf } from './applied-layers.ts';
+import { applySourceOf, applyWarningsOf } from './applied-layers.ts';
 import { compare, compareValues } from './comparison.ts';
 import { diffOf, displayValue, listedDiffs, type ValueChange } from './diffs.ts';
 import { openDocument, planDocumentEdit } from './documents.ts';
@@ -78,7 +78,6 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const shown = isSensitive && !reveal ? null : value;
       const type = (await describeKey(currentClient(), key)).isString && { isString: true };
       const encryption = mayHoldCiphertext(value) && { isEncrypted: true };
-      const [applied] = lease === undefined ? await applyNoticesOf(currentClient(), [key]) : [];
       return {
         rev,
         value: shown,
@@ -89,7 +88,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
         mod,
         version,
         lease: lease?.toString(),
-        ...(applied && { applied }),
+        source: lease === undefined ? await applySourceOf(currentClient(), key) : undefined,
       };
     },
 
@@ -159,7 +158,8 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const reviewing = reviewKeys(currentClient(), 'set', { key, value }, { kind: 'edit-key' });
       const { refusals, warnings } = await remarksOf(reviewing.then(({ succeeded }) => succeeded));
       rejections.push(...refusals);
-      if (current.lease === undefined) warnings.push(...(await applyWarningsOf(currentClient(), [key])));
+      if (current.lease === undefined)
+        warnings.push(...(await applyWarningsOf(currentClient(), new Map([[key, value]]))));
       return {
         diff,
         typeChange: typeChangeOf({ before: current.value, after: value }, isString, isString),
@@ -181,6 +181,13 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
         kind: 'edit-key',
       });
       return revisionOf(writing.then(({ reply }) => reply));
+    },
+
+    async reviewRemoval({ key }) {
+      const { lease } = await currentClient().get(key);
+      return {
+        warnings: lease === undefined ? await applyWarningsOf(currentClient(), new Map([[key, null]])) : [],
+      };
     },
 
     remove: ({ key, mod, message }) => revisionOf(currentClient().remove(key, writeOptions(mod, message))),

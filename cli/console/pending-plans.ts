@@ -56,10 +56,7 @@ export class PendingPlans {
       diff: listedDiff(difference, isMasked(difference)),
       members: outlines.get(difference.path),
     }));
-    const applyWarnings = await applyWarningsOf(
-      this.#currentClient(),
-      changes.map(({ key }) => key),
-    );
+    const applyWarnings = await applyWarningsOf(this.#currentClient(), writesOf(plan, target));
     return {
       plan: id,
       diffId: await plan.diffId(),

@@ -35,6 +35,7 @@ const REQUEST_FIELDS: { readonly [Name in keyof ConsoleApi]: FieldsOf<Parameters
   encodeFile: { base64: 'string' },
   review: { ...EDIT, reveal: 'boolean' },
   save: { ...EDIT, keepLease: 'boolean', message: 'string' },
+  reviewRemoval: { key: 'string' },
   remove: { key: 'string', mod: 'integer', message: 'string' },
   compare: SIDES,
   compareValues: { ...SIDES, path: 'string', reveal: 'boolean' },

@@ -6,7 +6,7 @@ import { ChangeList } from './history-view.tsx';
 import { useQuery } from './hooks.ts';
 import { KeyRulesView } from './key-rules-view.tsx';
 import { invalidate, useLiveReload } from './live-keys.ts';
-import { ErrorNotice, KeyName, Notice, Pending, secrecyOf, WriteDialog } from './parts.tsx';
+import { ErrorNotice, KeyName, Notice, Pending, Remarks, secrecyOf, WriteDialog } from './parts.tsx';
 import { call } from './requests.ts';
 import { SaveDialog } from './save-dialog.tsx';
 import { ValueField } from './value-field.tsx';
@@ -46,7 +46,7 @@ export function KeyView({ path }: { path: string }) {
     <>
       <ErrorNotice error={query.error} />
       {exists && <Facts entry={entry} canWrite={canWrite} />}
-      {entry.applied && <p class="rules">{entry.applied.source}</p>}
+      {entry.source !== undefined && <p class="rules">{entry.source}</p>}
       <KeyRulesView path={path} value={value} onChoose={canWrite ? edit : undefined} />
       {hasConflict && editToSave === undefined && (
         <Conflict path={path} draft={draft} currentMod={stored.mod} />
@@ -110,12 +110,7 @@ export function KeyView({ path }: { path: string }) {
         />
       )}
       {modToDelete !== undefined && (
-        <DeleteDialog
-          path={path}
-          mod={modToDelete}
-          warning={entry.applied?.warning}
-          onClose={() => setModToDelete(undefined)}
-        />
+        <DeleteDialog path={path} mod={modToDelete} onClose={() => setModToDelete(undefined)} />
       )}
     </>
   );
@@ -162,12 +157,12 @@ function Conflict({ path, draft, currentMod }: { path: string; draft: Draft; cur
 interface DeleteDialogProps {
   readonly path: string;
   readonly mod: number;
-  readonly warning: string | undefined;
   onClose(): void;
 }
 
-function DeleteDialog({ path, mod, warning, onClose }: DeleteDialogProps) {
+function DeleteDialog({ path, mod, onClose }: DeleteDialogProps) {
   const { announce, drafts, clearSubmittedDraft } = useConsole();
+  const { data: review, error } = useQuery('reviewRemoval', { key: path });
   const write = async (message: string) => {
     const { rev } = await call('remove', { key: path, mod, message }).finally(() => invalidate([path]));
     clearSubmittedDraft(path, drafts.get(path));
@@ -182,12 +177,16 @@ function DeleteDialog({ path, mod, warning, onClose }: DeleteDialogProps) {
       }
       action="Delete"
       isDestructive
-      canWrite
+      canWrite={review !== undefined}
       conflictMessage="Someone else has changed this key."
       write={write}
       onClose={onClose}
     >
-      {warning !== undefined && <Notice tone="warning">{warning}</Notice>}
+      {review === undefined ? (
+        <Pending error={error} />
+      ) : (
+        <Remarks tone="warning" remarks={review.warnings} />
+      )}
       <p>The key can be restored for as long as the cluster retains its history.</p>
     </WriteDialog>
   );

@@ -1,8 +1,12 @@
 /* Finds the layers that `apply` manages, among those whose records the user may read. */
+import type { JsonParser } from '../../../config/document/tree.ts';
 import type { Client } from '../../client.ts';
 import { prefixOfRecord, provenanceKeyOf, RECORD_PREFIX, recordKeyOf } from '../../config/layer-records.ts';
 import { contextOfClient } from '../../config/target.ts';
+import type { Entry } from '../../results.ts';
+import { countOf, flatMembersOf, type LayerState } from './members.ts';
 import { parseProvenance } from './provenance.ts';
+import { driftOf } from './record.ts';
 
 /** A layer, and as much of its source as the record has. */
 export interface AppliedLayer {
@@ -14,6 +18,7 @@ export interface AppliedLayer {
   /** The commit of the manifest's repository. */
   readonly commit: string | undefined;
   readonly hadUncommittedChanges: boolean;
+  readonly record: Entry;
 }
 
 /** The layers that contain any of these keys. */
@@ -25,9 +30,22 @@ export async function findAppliedLayers(client: Client, keys: readonly string[])
       const [record, provenance] = await client.getMany([recordKeyOf(prefix), provenanceKeyOf(prefix)]);
       const { name, commit, files } = parseProvenance(provenance, record.version);
       const hadUncommittedChanges = commit?.isDirty === true;
-      return { prefix, name, file: files?.layer?.path, commit: commit?.id, hadUncommittedChanges };
+      return { prefix, name, file: files?.layer?.path, commit: commit?.id, hadUncommittedChanges, record };
     }),
   );
+}
+
+/** Whether a change of a layer's values makes a member differ from what was last applied, so that `apply` stops at it. */
+export function causesDrift(
+  { prefix, record }: AppliedLayer,
+  { before, after }: Readonly<Record<'before' | 'after', ReadonlyMap<string, string>>>,
+  parseJson: JsonParser,
+): boolean {
+  const stateOf = (values: ReadonlyMap<string, string>): LayerState => ({
+    members: flatMembersOf(prefix, values, parseJson),
+    settings: new Map(),
+  });
+  return countOf(driftOf(record, stateOf(after), stateOf(before))) > 0;
 }
 
 export async function listRecordedPrefixes(client: Client): Promise<string[]> {

@@ -18,7 +18,7 @@ long.describe(
     let client: Client;
     let source: string;
     const call = callerOf(createBackend(() => client));
-    const sourceOf = async (key: string) => (await call('entry', { key, reveal: false })).applied?.source;
+    const sourceOf = async (key: string) => (await call('entry', { key, reveal: false })).source;
 
     beforeEach(async () => {
       repo.write({
@@ -60,6 +60,41 @@ long.describe(
       await repo.expectNoWrite(1, 'size');
       repo.write({ 'app.yaml': 'size: 2\n' });
       await repo.apply();
+    });
+
+    it('a change back to what was applied gets no advice, and the next run goes on', async () => {
+      const { rev } = await client.get('/app/size');
+      const { mod: hotfixRev } = await client.set('/app/size', '2');
+      const { mod } = await client.set('/app/size', '3');
+      await client.set('/app/extra', 'x');
+      const rollBack = (to: number) => call('planRollback', { path: '/app/', isPrefix: true, rev: to });
+      const save = (value: string) => call('review', { key: '/app/size', value, mod, reveal: false });
+      const remove = (key: string) => call('reviewRemoval', { key });
+      const isAdvised = async (review: Promise<{ warnings?: readonly string[] }>) =>
+        ((await review).warnings ?? []).some(warning => warning.includes('in the file too'));
+      expect({
+        rollbackToApplied: await isAdvised(rollBack(rev)),
+        rollbackToHotfix: await isAdvised(rollBack(hotfixRev)),
+        saveOfApplied: await isAdvised(save('1')),
+        saveOfOther: await isAdvised(save('4')),
+        removalOfExtra: await isAdvised(remove('/app/extra')),
+        removalOfApplied: await isAdvised(remove('/app/size')),
+      }).to.deep.equal({
+        rollbackToApplied: false,
+        rollbackToHotfix: true,
+        saveOfApplied: false,
+        saveOfOther: true,
+        removalOfExtra: false,
+        removalOfApplied: true,
+      });
+      await call('applyPlan', { plan: (await rollBack(rev)).plan, message: '' });
+      await repo.apply();
+    });
+
+    it('a user who may read the record, but only a part of the layer, gets the advice', async () => {
+      await logIn(cluster, { write: ['/app/size'], read: ['/.raftline-apply/app/'] });
+      client = clientAs(cluster, 'app');
+      expect((await call('reviewRemoval', { key: '/app/size' })).warnings).to.have.length(1);
     });
 
     it('only a user who may read the record sees it', async () => {
