@@ -10,6 +10,8 @@ export interface ConsoleApi {
   entry(request: { key: string; reveal: boolean }): Promise<EntryView>;
   rules(request: { key: string }): Promise<KeyRules>;
   children(request: { prefix: string }): Promise<Children>;
+  /** The prefix that a layer inherits from. */
+  base(request: { prefix: string }): Promise<{ base: string | undefined }>;
   search(request: { prefix: string; text: string }): Promise<SearchResult>;
   document(request: DocumentName): Promise<DocumentView>;
   history(request: Target & { limit: number }): Promise<History>;

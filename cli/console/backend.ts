@@ -1,6 +1,8 @@
 import type { Client, Condition, HistoryEvent } from '../../client/client.ts';
 import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
+import { ignoring } from '../../client/errors.ts';
 import { describeKey } from '../../client/tooling/read/reader.ts';
+import { baseKeyOf, parseBase } from '../../config/document/base.ts';
 import { hasOutlineName } from '../../config/document/listing.ts';
 import { isOutline } from '../../config/engine/read.ts';
 import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
@@ -113,6 +115,12 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
           isLeased: lease !== undefined,
         }));
       return { children, hasMore: next !== null };
+    },
+
+    async base({ prefix }) {
+      // The key may be too long to exist.
+      const entry = await currentClient().get(baseKeyOf(prefix)).catch(ignoring('DENIED', 'BAD_REQUEST'));
+      return { base: parseBase(prefix, entry?.value) };
     },
 
     search: ({ prefix, text }) => searchValues(currentClient(), prefix, text),

@@ -28,6 +28,7 @@ const REQUEST_FIELDS: { readonly [Name in keyof ConsoleApi]: FieldsOf<Parameters
   entry: { key: 'string', reveal: 'boolean' },
   rules: { key: 'string' },
   children: { prefix: 'string' },
+  base: { prefix: 'string' },
   search: { prefix: 'string', text: 'string' },
   document: DOCUMENT,
   history: { ...TARGET, limit: 'integer' },

@@ -1,10 +1,13 @@
+import { baseKeyOf } from '../../../config/document/base.ts';
 import type { Target } from '../api.ts';
 import { type KeyTree, prefixesOf } from '../key-tree.ts';
 import { CompareView } from './compare-view.tsx';
 import { isCovered, useConsole } from './context.ts';
 import { DocumentTab } from './document-tab.tsx';
 import { HistoryView } from './history-view.tsx';
+import { useQuery } from './hooks.ts';
 import { KeyView } from './key-view.tsx';
+import { useLiveReload } from './live-keys.ts';
 import { KeyName } from './parts.tsx';
 import { PolicyList, PolicyTab } from './policy-tab.tsx';
 import { PrefixView } from './prefix-view.tsx';
@@ -36,6 +39,7 @@ export function TargetView(props: TargetViewProps) {
   return (
     <>
       <h1>{path === '' ? 'All keys' : <Breadcrumbs path={path} />}</h1>
+      {isPrefix && <Base layer={path} />}
       <nav class="tabs" aria-label="Views">
         {[...(isPrefix ? PREFIX_TABS : KEY_TABS)].map(([name, label]) => (
           <a key={name} href={linkTo(target, name)} aria-current={name === tab ? 'page' : undefined}>
@@ -61,6 +65,23 @@ function TabContent({ target, tab, baseline, tree }: TargetViewProps) {
       {isPrefix ? <PrefixView prefix={path} tree={tree} /> : <KeyView path={path} />}
       <PolicyList policies={policies.filter(({ prefix }) => path.startsWith(prefix))} />
     </>
+  );
+}
+
+/** Names the base of a layer, and links to it if the user may read it. */
+function Base({ layer }: { layer: string }) {
+  const { readable } = useConsole().session;
+  const query = useQuery('base', { prefix: layer });
+  useLiveReload(query, { path: baseKeyOf(layer), isPrefix: false });
+  const base = query.data?.base;
+  if (base === undefined) return null;
+  const name = <KeyName path={base} />;
+  return (
+    <p class="base">
+      Inherits from{' '}
+      {isCovered(readable, base) ? <a href={linkTo({ path: base, isPrefix: true })}>{name}</a> : name}. This
+      page shows only the layer's own keys.
+    </p>
   );
 }
 

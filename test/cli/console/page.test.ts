@@ -6,6 +6,7 @@ import { ConsoleServer } from '../../../cli/console/server.ts';
 import { generateKeyPair } from '../../../client/age/age.ts';
 import type { Client } from '../../../client/client.ts';
 import { decryptEntry } from '../../../client/tooling/secrets/secret-keys.ts';
+import { baseKeyOf, formatBase } from '../../../config/document/base.ts';
 import { KEPT_VALUE } from '../../../config/document/sensitive.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage, stallRequest } from '../../lab/web/browser.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -698,6 +699,19 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await dialog().getByText(source).waitFor();
     await confirm('Save');
     expect(await storedValue('/applied/size')).to.equal('2');
+  });
+
+  it('the page of a layer links to its base for as long as it has one', async () => {
+    const layer = '/layered/production/';
+    await set(`${layer}debug`, 'false');
+    await set(baseKeyOf(layer), formatBase(layer, '/layered/common/'));
+    await open('prefix', layer);
+    await page.locator('main').getByRole('link', { name: '/layered/common/' }).click();
+    await shows('There are no keys here.');
+    await page.goBack();
+    await shows('Inherits from');
+    await set(baseKeyOf(layer), formatBase(layer, undefined));
+    await page.getByText('Inherits from').waitFor({ state: 'detached' });
   });
 
   it('axe finds no violation, and nothing overflows, in light and dark and at the width of a phone', async () => {
