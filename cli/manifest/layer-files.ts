@@ -9,7 +9,7 @@ import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
 import { writingRulesOf } from '../review/schemas.ts';
 import type { Layer } from './manifest.ts';
-import type { Problems } from './problems.ts';
+import { Problems } from './problems.ts';
 import { describeFileError, formatOf, locate, readSourceFile, type SourceFile } from './source-file.ts';
 
 export interface LayerFile extends Layer {
@@ -35,6 +35,13 @@ export async function readLayerFiles(
   }
   problems.stopIfAny();
   return files;
+}
+
+/** What a layer's file would store, whatever its problems are. Undefined if it cannot be read. */
+export async function readLayerValues(layer: Layer): Promise<LayerFile['values'] | undefined> {
+  const ignored = new Problems('apply');
+  const source = await readSourceOf(layer, ignored);
+  return source && valuesOf(layer, source, ignored);
 }
 
 export async function readSourceOf(

@@ -1,23 +1,20 @@
 import type { Client } from '../../../client/client.ts';
 import { RECORD_PREFIX, recordDirectoryOf } from '../../../client/config/layer-records.ts';
+import { ignoreUnhandled } from '../../../client/context/context.ts';
 import { hasCode, ignoring } from '../../../client/errors.ts';
 import {
   changesPolicy,
   checkLayers,
   commitLayers,
   diffIdOfLayers,
-  shrinkToFit,
   writesOf,
 } from '../../../client/tooling/apply/commit-layers.ts';
-import { type LayerPlan, planLayers } from '../../../client/tooling/apply/plan-layers.ts';
-import type { RunSource } from '../../../client/tooling/apply/run-source.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
-import { loadJsonParser } from '../../formats/settings.ts';
 import { checkAmbiguousValues } from '../../manifest/ambiguous-values.ts';
-import { type LayerFile, locateKey, readLayerFiles } from '../../manifest/layer-files.ts';
-import { type Manifest, readManifest } from '../../manifest/manifest.ts';
-import { Problems, warn } from '../../manifest/problems.ts';
+import { type LayerFile, readLayerFiles } from '../../manifest/layer-files.ts';
+import { readManifest } from '../../manifest/manifest.ts';
+import { Problems } from '../../manifest/problems.ts';
 import { checkSchemas } from '../../manifest/schema-checks.ts';
 import {
   clientCommand,
@@ -28,25 +25,15 @@ import {
 } from '../../program/command-context.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { formatCount, print, printError } from '../../program/output.ts';
-import { findingPrinter } from '../../program/warnings.ts';
 import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
 import { isInteractive, promptYesNo } from '../../review/confirm.ts';
-import { toClusterPolicies } from '../../review/policies.ts';
-import { reviewDrift } from './drift.ts';
 import { APPLY_FLAGS, type ApplyInvocation } from './flags.ts';
-import { changesLayer, printLayerDiff, summariseLayers } from './layer-diff.ts';
+import { changesLayer, summariseLayers } from './layer-diff.ts';
 import { findMisplacedTokens } from './misplaced-tokens.ts';
-import { checkMisspeltPatterns, describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
-import { type GitSource, readRunSource } from './read-source.ts';
-import { describeRecipientChanges } from './recipients.ts';
-import {
-  hasFile,
-  type SelectedLayer,
-  type SelectedPlan,
-  selectDeclaredLayers,
-  selectRemovedLayers,
-} from './selection.ts';
-import { checkBlankFiles, checkOtherPolicies, checkSize, checkUnselectedLayers } from './store-checks.ts';
+import { checkMisspeltPatterns } from './plain-secrets.ts';
+import { planAndReview, printFileWarnings, type RunInput } from './plan-and-review.ts';
+import { readRunSource } from './read-source.ts';
+import { type SelectedPlan, selectDeclaredLayers, selectRemovedLayers } from './selection.ts';
 
 type Plans = readonly SelectedPlan[];
 
@@ -96,11 +83,12 @@ permission for both. Only a changed policy needs all permissions.
       return 0;
     }
     const { client } = context;
-    const layers = [...wanted, ...(await selectRemovedLayers(invocation, client, manifest))];
+    const search = ignoreUnhandled(selectRemovedLayers(invocation, client, manifest));
+    // Without --prune, the search for removed layers only warns, so the comparison need not wait for it.
+    const layers = flags.prune ? [...wanted, ...(await search)] : wanted;
     try {
       const source = readRunSource(invocation, manifest, layers);
-      const compare = () => planAndShow(invocation, client, layers, manifest, source, problems);
-      return await reconcile(invocation, client, source, compare);
+      return await reconcile(invocation, client, { manifest, files, layers, source, problems, search });
     } catch (error) {
       if (hasCode(error, 'DENIED') && String(error.failure.key).startsWith(RECORD_PREFIX)) {
         const directories = layers.map(({ prefix }) => recordDirectoryOf(prefix)).join(',');
@@ -114,15 +102,10 @@ permission for both. Only a changed policy needs all permissions.
 });
 
 /** Resolves with the exit status. */
-async function reconcile(
-  invocation: ApplyInvocation,
-  client: Client,
-  source: GitSource,
-  compare: () => Promise<Plans>,
-): Promise<number> {
+async function reconcile(invocation: ApplyInvocation, client: Client, input: RunInput): Promise<number> {
   for (let attempt = 1; ; attempt += 1) {
-    const plans = await compare();
-    if (!(await reviewDrift(invocation, client, source, plans))) return 1;
+    const plans = await planAndReview(invocation, client, input);
+    if (plans === undefined) return 1;
     const status = await carryOut(invocation, client, plans).catch(ignoring('CONFLICT'));
     if (status !== undefined) return status;
     // Jobs that change nothing may race to move a record forward, so the loser compares once more.
@@ -132,53 +115,6 @@ async function reconcile(
         'the layers have changed since they were compared, so no data was written; run apply again',
       );
   }
-}
-
-async function planAndShow(
-  invocation: ApplyInvocation,
-  client: Client,
-  wanted: readonly SelectedLayer[],
-  manifest: Manifest,
-  source: RunSource,
-  problems: Problems,
-): Promise<Plans> {
-  const onWait = (): void => printNote(invocation, 'apply: waiting for another run of apply');
-  const planned = await planLayers(client, wanted, source, await loadJsonParser(), onWait);
-  const policies = toClusterPolicies(planned.policies);
-  const plans = shrinkToFit(client, planned.plans);
-  const filePlans = plans.filter(hasFile);
-  checkBlankFiles(filePlans, problems);
-  for (const { layer, changes } of filePlans)
-    checkAmbiguousValues(layer, problems, { changes: changes.members, policies });
-  checkSize(client, plans, problems);
-  await checkOtherPolicies(client, plans, policies, problems);
-  await checkUnselectedLayers(client, filePlans, manifest.layers, problems);
-  problems.stopIfAny();
-  for (const plan of plans) await printLayerDiff(invocation, plan, policies);
-  printPlanWarnings(filePlans);
-  for (const warning of describeRecipientChanges(plans, policies)) warn(warning);
-  return plans;
-}
-
-function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {
-  for (const { layer, writes, leased = [] } of plans) {
-    if (writes.length > 0)
-      printFileWarnings(
-        layer,
-        writes.map(({ key }) => key),
-      );
-    for (const key of leased.filter(key => layer.values.has(key)))
-      warn(
-        `${locateKey(layer, key)}: ${key} has a lease, so it keeps its value; run apply again when it has expired`,
-      );
-  }
-  for (const warning of plans.flatMap(describeNewlyEncrypted)) warn(warning);
-  findingPrinter('apply')(plans.flatMap(({ findings }) => findings));
-}
-
-function printFileWarnings(file: LayerFile, keys: readonly string[]): void {
-  for (const warning of file.source.warnings) warn(`${file.source.path}: ${warning}`);
-  for (const warning of describeLikelySecrets(file, keys)) warn(warning);
 }
 
 /** Resolves with the exit status. */

@@ -1,18 +1,11 @@
 /* Prints what `apply` would change in a layer. */
 import type { Difference } from '../../../client/client.ts';
-import {
-  BASE_PATH,
-  countOf,
-  type FlatMember,
-  type MemberChange,
-} from '../../../client/tooling/apply/members.ts';
+import { BASE_PATH, countOf, type MemberChange } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
-import { isSensitive } from '../../../config/document/sensitive.ts';
-import { holdsLikelySecret } from '../../../config/engine/secrets.ts';
 import type { Invocation } from '../../program/command-spec.ts';
 import { colourise, formatCount, print, quoteIfNeeded } from '../../program/output.ts';
 import { formatDifference } from '../../review/diff-output.ts';
-import type { ClusterPolicy } from '../../review/policies.ts';
+import type { DiffMasking } from './diff-masking.ts';
 import { hasFile, type SelectedPlan } from './selection.ts';
 
 /** False if at most the record of the layer changes. */
@@ -23,9 +16,9 @@ export function changesLayer({ layer, writes, changes }: LayerPlan): boolean {
 export async function printLayerDiff(
   { flags }: Invocation,
   plan: SelectedPlan,
-  policies: readonly ClusterPolicy[],
+  masking: DiffMasking,
 ): Promise<void> {
-  if (flags.quiet || !changesLayer(plan)) return;
+  if (!changesLayer(plan)) return;
   const { layer, changes } = plan;
   const { prefix } = layer;
   const show = (fields: object, lines: readonly string[]): Promise<void> =>
@@ -43,19 +36,10 @@ export async function printLayerDiff(
         : formatDifference(difference, `(policy) ${setting}`, false),
     );
   }
-  const maskingPolicies = [...policies, layer];
+  const isMasked = masking.of([prefix]);
   for (const change of changes.members) {
-    const difference = differenceOf(change);
-    const { type, path } = difference;
-    const masked =
-      change.path !== BASE_PATH &&
-      [change.before, change.after].some(
-        member => member && isSecret(maskingPolicies, prefix + path, member),
-      );
-    await show(
-      masked ? { type, path, masked } : difference,
-      formatDifference(withTypes(difference, change), path, masked),
-    );
+    const { fields, lines } = describeChange(change, isMasked(change));
+    await show(fields, lines);
   }
   if (!hasFile(plan)) await show({ type: 'pruned' }, ['- (record)']);
   else if (changes.isReordered) await show({ type: 'reordered' }, ['~ (the order of members)']);
@@ -63,12 +47,14 @@ export async function printLayerDiff(
     await show({ type: 'restructured' }, ['~ (how the members are named or stored)']);
 }
 
-function isSecret(
-  policies: readonly ClusterPolicy[],
-  name: string,
-  { key = name, text }: FlatMember,
-): boolean {
-  return holdsLikelySecret(name, text) || [name, key].some(one => isSensitive(policies, one, text));
+/** The fields of a change for `--json`, and its lines otherwise. */
+export function describeChange(change: MemberChange, masked: boolean): { fields: object; lines: string[] } {
+  const difference = differenceOf(change);
+  const { type, path } = difference;
+  return {
+    fields: masked ? { type, path, masked } : difference,
+    lines: formatDifference(withTypes(difference, change), path, masked),
+  };
 }
 
 function differenceOf({ path, before, after }: MemberChange): Difference {

@@ -1,19 +1,18 @@
 /* The reasons to stop that the files alone do not show. */
 import type { Client } from '../../../client/client.ts';
-import { ignoring } from '../../../client/errors.ts';
 import {
   fitInOneRevision,
   MAX_LAYERS_PER_RUN,
   requiredLayersOf,
 } from '../../../client/tooling/apply/commit-layers.ts';
-import { BASE_PATH } from '../../../client/tooling/apply/members.ts';
-import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
+import type { Run } from '../../../client/tooling/apply/environments.ts';
+import { BASE_PATH, type Texts } from '../../../client/tooling/apply/members.ts';
+import { type LayerPlan, stackOf } from '../../../client/tooling/apply/plan-layers.ts';
 import { unencryptedKeysOf } from '../../../client/tooling/apply/tokens.ts';
 import type { LayerFile } from '../../manifest/layer-files.ts';
 import type { Layer } from '../../manifest/manifest.ts';
 import type { Problems } from '../../manifest/problems.ts';
 import { describeViolation, mergedViolationsOf } from '../../manifest/schema-checks.ts';
-import { listEntries } from '../../options/prefix.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { formatCount } from '../../program/output.ts';
 import type { ClusterPolicy } from '../../review/policies.ts';
@@ -77,42 +76,28 @@ export async function checkOtherPolicies(
 
 /** If only some layers are applied, readers merge them with what the others have in the store, and not in their files. */
 export async function checkUnselectedLayers(
-  client: Client,
+  { layers, stored }: Run<Layer>,
   plans: Plans,
-  layers: readonly Layer[],
   problems: Problems,
 ): Promise<void> {
   const wanted = new Map(plans.map(({ layer }) => [layer.prefix, layer.values]));
-  for (const layer of layers.filter(({ isPartial, policy }) => !isPartial && policy.schema !== undefined)) {
-    const stack = [...layer.bases, layer].map(({ prefix }) => prefix);
-    const unselected = stack.filter(prefix => !wanted.has(prefix));
-    if (unselected.length === 0 || unselected.length === stack.length) continue;
-    const stored = await readLayers(client, stack).catch(ignoring('DENIED'));
-    const isSelected = wanted.has(layer.prefix);
-    if (stored === undefined || (!isSelected && stored.get(layer.prefix)?.size === 0)) continue;
+  const unselectedOf = (layer: Layer): string[] => stackOf(layer).filter(prefix => !wanted.has(prefix));
+  const mixed = layers
+    .filter(({ isPartial, policy }) => !isPartial && policy.schema !== undefined)
+    .filter(layer => unselectedOf(layer).length > 0 && stackOf(layer).some(prefix => wanted.has(prefix)));
+  const stacks = await Promise.all(mixed.map(layer => stored.readStack(stackOf(layer), 'before')));
+  for (const [index, layer] of mixed.entries()) {
+    const [stack, isSelected] = [stacks[index], wanted.has(layer.prefix)];
+    if (stack === undefined || (!isSelected && stack.at(-1)?.texts.size === 0)) continue;
+    const storedAt = (prefix: string): Texts | undefined => stack.find(one => one.prefix === prefix)?.texts;
     // An unselected layer may lag behind its file's schema, as long as this run makes that no worse.
-    const known = isSelected
-      ? []
-      : mergedViolationsOf(layer, prefix => stored.get(prefix)).map(describeViolation);
-    for (const text of mergedViolationsOf(layer, prefix => wanted.get(prefix) ?? stored.get(prefix)).map(
-      describeViolation,
-    ))
+    const known = isSelected ? [] : mergedViolationsOf(layer, storedAt).map(describeViolation);
+    const violations = mergedViolationsOf(layer, prefix => wanted.get(prefix) ?? storedAt(prefix));
+    for (const text of violations.map(describeViolation))
       if (!known.includes(text))
         problems.add(
           layer.location,
-          `with ${unselected.join(' and ')} as in the store, ${text}; apply these layers together`,
+          `with ${unselectedOf(layer).join(' and ')} as in the store, ${text}; apply these layers together`,
         );
   }
-}
-
-async function readLayers(
-  client: Client,
-  prefixes: readonly string[],
-): Promise<Map<string, Map<string, string>>> {
-  const layers = new Map<string, Map<string, string>>();
-  for (const prefix of prefixes) {
-    const entries = (await listEntries(client, prefix)).filter(({ lease }) => lease === undefined);
-    layers.set(prefix, new Map(entries.map(({ key, value }) => [key, value ?? ''])));
-  }
-  return layers;
 }

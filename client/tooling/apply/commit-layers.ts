@@ -15,7 +15,7 @@ import { exemptFromReview, type ReviewedWrite } from '../../config/review.ts';
 import { contextOfClient } from '../../config/target.ts';
 import { localError } from '../../errors.ts';
 import { flatSettingsOf, MANAGED_SETTINGS } from './members.ts';
-import type { LayerPlan } from './plan-layers.ts';
+import { type LayerPlan, stackOf } from './plan-layers.ts';
 import { withoutFiles } from './provenance.ts';
 
 /** Each layer takes one condition for its keys, and one for its record. */
@@ -29,7 +29,7 @@ export function changesPolicy({ changes }: LayerPlan): boolean {
 
 /** The layers that a run writes, and their bases. */
 export function requiredLayersOf(plans: readonly LayerPlan[]): LayerPlan[] {
-  const required = new Set(plans.filter(isWritten).flatMap(stackOf));
+  const required = new Set(plans.filter(isWritten).flatMap(({ layer }) => stackOf(layer)));
   return plans.filter(({ layer }) => required.has(layer.prefix));
 }
 
@@ -38,17 +38,13 @@ function guardedLayersOf(plans: readonly LayerPlan[]): LayerPlan[] {
   const required = requiredLayersOf(plans);
   const written = new Set(plans.filter(isWritten).map(({ layer }) => layer.prefix));
   const dependants = plans.filter(
-    plan => !required.includes(plan) && stackOf(plan).some(prefix => written.has(prefix)),
+    plan => !required.includes(plan) && stackOf(plan.layer).some(prefix => written.has(prefix)),
   );
   return [...required, ...dependants.slice(0, MAX_LAYERS_PER_RUN - required.length)];
 }
 
 function isWritten({ recordWrite }: LayerPlan): boolean {
   return recordWrite !== undefined;
-}
-
-function stackOf({ layer }: LayerPlan): string[] {
-  return [...layer.bases, layer].map(({ prefix }) => prefix);
 }
 
 export function fitInOneRevision(client: Client, plans: readonly LayerPlan[]): boolean {

@@ -20,6 +20,14 @@ export const MANAGED_SETTINGS = ['schema', 'partial', 'keepVersions', 'encrypt',
 /** The base is compared, shown and recorded like a member. No member of a file is stored at this path. */
 export const BASE_PATH = baseKeyOf('');
 
+/** The stored texts of a layer by key, with its outlines. */
+export type Texts = ReadonlyMap<string, string>;
+
+export interface LayerTexts {
+  readonly prefix: string;
+  readonly texts: Texts;
+}
+
 export interface FlatMember {
   /** A string without its quotes, and any other value as JSON. */
   readonly text: string;
@@ -51,39 +59,15 @@ export interface LayerChanges {
   readonly isReordered: boolean;
 }
 
-export function flatMembersOf(
-  prefix: string,
-  values: ReadonlyMap<string, string>,
-  parseJson: JsonParser,
-): FlatMembers {
+/** One layer, with its base. */
+export function flatMembersOf(prefix: string, texts: Texts, parseJson: JsonParser): FlatMembers {
   const members = new Map<string, FlatMember>();
-  const base = parseBase(prefix, values.get(baseKeyOf(prefix)));
+  const base = parseBase(prefix, texts.get(baseKeyOf(prefix)));
   if (base !== undefined) members.set(BASE_PATH, { text: base, isString: true, key: baseKeyOf(prefix) });
-  const addMembers = (parent: Member, directory: string): void => {
-    for (const [name, member] of membersOf(parent)) {
-      const { value, source } = member;
-      let path = directory + trimName(name);
-      // `/admin` and `/admin/` are different names with the same path.
-      while (members.has(path)) path += '%';
-      if (value === undefined || value instanceof Map)
-        members.set(path, { text: '{}', hasMembers: membersOf(member).size > 0, key: source?.key });
-      else
-        members.set(path, {
-          text: textOf(value) ?? source?.text ?? '',
-          isString: typeof value === 'string',
-          key: source?.key,
-        });
-      addMembers(member, `${path}/`);
-    }
-  };
-  const layer = layerOf(
-    prefix,
-    [...values].map(([key, value]) => ({ key, value })),
-  );
-  addMembers(read([layer], READERS.export, parseJson).document(), '');
+  addMembers(members, documentOf([{ prefix, texts }], parseJson));
   // A key that the document hides is data too.
   const visible = new Set([...members.values()].map(({ key }) => key));
-  for (const [key, text] of values) {
+  for (const [key, text] of texts) {
     if (visible.has(key) || isOutline(key, text)) continue;
     const path = key.slice(prefix.length);
     members.set(members.has(path) ? `${path} (hidden)` : path, {
@@ -93,6 +77,41 @@ export function flatMembersOf(
     });
   }
   return members;
+}
+
+/** What the readers of these layers get. The lowest layer comes first. */
+export function mergedMembersOf(layers: readonly LayerTexts[], parseJson: JsonParser): FlatMembers {
+  const members = new Map<string, FlatMember>();
+  addMembers(members, documentOf(layers, parseJson));
+  return members;
+}
+
+function documentOf(layers: readonly LayerTexts[], parseJson: JsonParser): Member {
+  const stack = layers.map(({ prefix, texts }) =>
+    layerOf(
+      prefix,
+      [...texts].map(([key, value]) => ({ key, value })),
+    ),
+  );
+  return read(stack, READERS.export, parseJson).document();
+}
+
+function addMembers(members: Map<string, FlatMember>, parent: Member, directory = ''): void {
+  for (const [name, member] of membersOf(parent)) {
+    const { value, source } = member;
+    let path = directory + trimName(name);
+    // `/admin` and `/admin/` are different names with the same path.
+    while (members.has(path)) path += '%';
+    if (value === undefined || value instanceof Map)
+      members.set(path, { text: '{}', hasMembers: membersOf(member).size > 0, key: source?.key });
+    else
+      members.set(path, {
+        text: textOf(value) ?? source?.text ?? '',
+        isString: typeof value === 'string',
+        key: source?.key,
+      });
+    addMembers(members, member, `${path}/`);
+  }
 }
 
 function textOf(node: ConfigNode): string | undefined {
@@ -131,7 +150,7 @@ export function countOf({ members, settings, isReordered }: LayerChanges): numbe
 }
 
 /** An object that is added or removed is left out, since its members are listed. */
-function diffMembers(old: FlatMembers, next: FlatMembers): MemberChange[] {
+export function diffMembers(old: FlatMembers, next: FlatMembers): MemberChange[] {
   return [...new Set([...next.keys(), ...old.keys()])]
     .map(path => ({ path, before: old.get(path), after: next.get(path) }))
     .filter(({ before, after }) => typedTextOf(before) !== typedTextOf(after))

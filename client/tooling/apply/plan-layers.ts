@@ -22,6 +22,7 @@ import {
   flatSettingsOf,
   type LayerChanges,
   type LayerState,
+  type Texts,
 } from './members.ts';
 import { type Provenance, parseProvenance, provenanceWritesOf } from './provenance.ts';
 import { driftOf, isRecorded, recordWriteOf, unrecordedRolesOf } from './record.ts';
@@ -42,6 +43,8 @@ export interface WantedLayer {
 
 export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends ReviewedPlan {
   readonly layer: Layer;
+  /** Its keys without a lease, before and after the run. */
+  readonly texts: { readonly before: Texts; readonly after: Texts };
   readonly storedSettings: FlatMembers;
   readonly changes: LayerChanges;
   /** Those of `changes` that undo a change made in the store. */
@@ -66,6 +69,11 @@ interface StoredLayer {
   readonly provenance: Entry;
   /** No run has written the layer between this revision and the reads. */
   readonly rev: number;
+}
+
+/** The prefixes of a layer and its bases, lowest first. */
+export function stackOf(layer: Pick<WantedLayer, 'prefix' | 'bases'>): string[] {
+  return [...layer.bases, layer].map(({ prefix }) => prefix);
 }
 
 /** If another run is changing policies, this waits until that ends or its lock expires. */
@@ -156,15 +164,16 @@ function planLayer<Layer extends WantedLayer>(
   const planned = review({ ...target, policies }, { kind: 'apply', values, removes: isInLayer });
   const writes = planned.writes.filter(({ key }) => isInLayer(key));
 
-  const texts = new Map<string, string>();
+  const before = new Map<string, string>();
   for (const [key, { value, lease }] of target.entries)
-    if (isInLayer(key) && lease === undefined) texts.set(key, value ?? '');
-  const stored = { members: flatMembersOf(prefix, texts, parseJson), settings: flatSettingsOf(storedPolicy) };
-  for (const { key, after } of writes) {
-    if (after === undefined) texts.delete(key);
-    else texts.set(key, after.value ?? '');
-  }
-  const wanted = { members: flatMembersOf(prefix, texts, parseJson), settings: flatSettingsOf(policy) };
+    if (isInLayer(key) && lease === undefined) before.set(key, value ?? '');
+  const after = textsAfter(before, writes);
+  const stored = {
+    members: flatMembersOf(prefix, before, parseJson),
+    settings: flatSettingsOf(storedPolicy),
+  };
+  const members = after === before ? stored.members : flatMembersOf(prefix, after, parseJson);
+  const wanted = { members, settings: flatSettingsOf(policy) };
 
   // A removal also takes the settings that no file can have.
   const settings = removal ? flatSettingsOf(storedPolicy, POLICY_SETTINGS) : stored.settings;
@@ -175,6 +184,7 @@ function planLayer<Layer extends WantedLayer>(
     ...planned,
     writes,
     layer,
+    texts: { before, after },
     storedSettings: stored.settings,
     changes,
     // `remove --prefix` takes the base's key with it, and nobody means that as a change of the base.
@@ -185,6 +195,16 @@ function planLayer<Layer extends WantedLayer>(
       : planRecord(storedLayer, source, layer, wanted, roles)),
     noOtherRun: { key: record.key, to: `${lockKeyOf(prefix)}\0`, is: '<', mod: rev + 1 },
   };
+}
+
+function textsAfter(before: Texts, writes: readonly Write[]): Texts {
+  if (writes.length === 0) return before;
+  const texts = new Map(before);
+  for (const { key, after } of writes) {
+    if (after === undefined) texts.delete(key);
+    else texts.set(key, after.value ?? '');
+  }
+  return texts;
 }
 
 function wantedValuesOf({ prefix, bases, values }: WantedLayer, hasBaseKey: boolean): Map<string, Version> {

@@ -1,0 +1,58 @@
+/* Prints what the readers of each layer get from a run, beyond what the layer's own lines show. */
+import type { Environment } from '../../../client/tooling/apply/environments.ts';
+import { type MemberChange, typedTextOf } from '../../../client/tooling/apply/members.ts';
+import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
+import type { Invocation } from '../../program/command-spec.ts';
+import { colourise, print, quoteIfNeeded } from '../../program/output.ts';
+import type { DiffMasking } from './diff-masking.ts';
+import { describeChange } from './layer-diff.ts';
+
+/** The changes that the same environments share. */
+interface Section {
+  readonly heirs: readonly Environment[];
+  readonly changes: MemberChange[];
+}
+
+export async function printInheritedDiff(
+  { flags }: Invocation,
+  environments: readonly Environment[],
+  plans: readonly LayerPlan[],
+  masking: DiffMasking,
+): Promise<void> {
+  for (const { heirs, changes } of sectionsOf(environments, plans)) {
+    const layers = heirs.map(({ layer }) => layer.prefix);
+    const isMasked = masking.of([...new Set(heirs.flatMap(({ prefixes }) => prefixes))]);
+    if (!flags.json)
+      await print(colourise('heading', `=== inherited by ${layers.map(quoteIfNeeded).join(', ')}`));
+    for (const change of changes) {
+      const { fields, lines } = describeChange(change, isMasked(change));
+      await print(
+        flags.json ? JSON.stringify({ type: 'inherited', layers, change: fields }) : lines.join('\n'),
+      );
+    }
+  }
+}
+
+function sectionsOf(environments: readonly Environment[], plans: readonly LayerPlan[]): Section[] {
+  const byChange = new Map<string, { change: MemberChange; heirs: Environment[] }>();
+  for (const environment of environments)
+    for (const change of inheritedChangesOf(environment, plans)) {
+      const id = JSON.stringify([change.path, typedTextOf(change.before), typedTextOf(change.after)]);
+      byChange.set(id, { change, heirs: [...(byChange.get(id)?.heirs ?? []), environment] });
+    }
+  const byHeirs = new Map<string, Section>();
+  for (const { change, heirs } of byChange.values()) {
+    const id = JSON.stringify(heirs.map(({ layer }) => layer.prefix));
+    const section = byHeirs.get(id) ?? { heirs, changes: [] };
+    section.changes.push(change);
+    byHeirs.set(id, section);
+  }
+  return [...byHeirs.values()];
+}
+
+/** A layer's own line shows a change if it has the value that readers get afterwards. */
+function inheritedChangesOf({ layer, changes }: Environment, plans: readonly LayerPlan[]): MemberChange[] {
+  const ownChanges = plans.find(plan => plan.layer.prefix === layer.prefix)?.changes.members ?? [];
+  const shown = new Map(ownChanges.map(({ path, after }) => [path, typedTextOf(after)]));
+  return changes.filter(({ path, after }) => !shown.has(path) || shown.get(path) !== typedTextOf(after));
+}

@@ -1,0 +1,123 @@
+/* Compares the files of a run with the store, prints the diff, and looks for the reasons to stop. It writes nothing. */
+import type { Client } from '../../../client/client.ts';
+import { shrinkToFit } from '../../../client/tooling/apply/commit-layers.ts';
+import {
+  compareEnvironments,
+  type Environment,
+  type Run,
+} from '../../../client/tooling/apply/environments.ts';
+import { type LayerPlan, planLayers, stackOf } from '../../../client/tooling/apply/plan-layers.ts';
+import { StoredLayers } from '../../../client/tooling/apply/stored-layers.ts';
+import { chainOf, layerOfBaseKey } from '../../../config/document/base.ts';
+import { loadJsonParser } from '../../formats/settings.ts';
+import { checkAmbiguousValues } from '../../manifest/ambiguous-values.ts';
+import { type LayerFile, locateKey } from '../../manifest/layer-files.ts';
+import type { Layer, Manifest } from '../../manifest/manifest.ts';
+import { type Problems, warn } from '../../manifest/problems.ts';
+import { printNote } from '../../program/command-context.ts';
+import { findingPrinter } from '../../program/warnings.ts';
+import { toClusterPolicies } from '../../review/policies.ts';
+import { DiffMasking } from './diff-masking.ts';
+import { reviewDrift } from './drift.ts';
+import type { ApplyInvocation } from './flags.ts';
+import { printInheritedDiff } from './inherited-diff.ts';
+import { printLayerDiff } from './layer-diff.ts';
+import { describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
+import type { GitSource } from './read-source.ts';
+import { describeRecipientChanges } from './recipients.ts';
+import { hasFile, type SelectedLayer, type SelectedPlan } from './selection.ts';
+import { checkBlankFiles, checkOtherPolicies, checkSize, checkUnselectedLayers } from './store-checks.ts';
+import { reviewStrayValues } from './stray-values.ts';
+
+export interface RunInput {
+  readonly manifest: Manifest;
+  readonly layers: readonly SelectedLayer[];
+  /** The files of `layers` and of their bases, by prefix. */
+  readonly files: ReadonlyMap<string, LayerFile>;
+  readonly source: GitSource;
+  readonly problems: Problems;
+  /** The search for removed layers, whose warnings come before the diff. */
+  readonly search: Promise<unknown>;
+}
+
+/** Resolves with undefined if the run must stop. */
+export async function planAndReview(
+  invocation: ApplyInvocation,
+  client: Client,
+  { manifest, layers, files, source, problems, search }: RunInput,
+): Promise<readonly SelectedPlan[] | undefined> {
+  const onWait = (): void => printNote(invocation, 'apply: waiting for another run of apply');
+  const parseJson = await loadJsonParser();
+  const [planned] = await Promise.all([planLayers(client, layers, source, parseJson, onWait), search]);
+  const policies = toClusterPolicies(planned.policies);
+  const plans = shrinkToFit(client, planned.plans);
+  const run = {
+    layers: manifest.layers,
+    plans,
+    policies,
+    stored: new StoredLayers(client, plans),
+    parseJson,
+  };
+
+  const filePlans = plans.filter(hasFile);
+  checkBlankFiles(filePlans, problems);
+  for (const { layer, changes } of filePlans)
+    checkAmbiguousValues(layer, problems, { changes: changes.members, policies });
+  checkSize(client, plans, problems);
+  await checkOtherPolicies(client, plans, policies, problems);
+  const [environments] = await Promise.all([
+    compareEnvironments(run),
+    checkUnselectedLayers(run, filePlans, problems),
+  ]);
+  problems.stopIfAny();
+
+  if (!invocation.flags.quiet) {
+    const masking = maskingOf(run, environments);
+    for (const plan of plans) await printLayerDiff(invocation, plan, masking);
+    await printInheritedDiff(invocation, environments, plans, masking);
+  }
+  printPlanWarnings(filePlans);
+  for (const warning of describeRecipientChanges(plans, policies)) warn(warning);
+  // --overwrite overrides both, so each is reported even if the other one stops the run.
+  const keepsEnvironmentsWhole = await reviewStrayValues(invocation, run, environments, files);
+  return (await reviewDrift(invocation, client, source, plans)) && keepsEnvironmentsWhole ? plans : undefined;
+}
+
+/** Goes by the patterns and the bases of both the manifest and the store. */
+function maskingOf(
+  { layers, plans, policies }: Run<Layer>,
+  environments: readonly Environment[],
+): DiffMasking {
+  const storedTextOf = (key: string): string | undefined =>
+    plans.find(({ layer }) => layer.prefix === layerOfBaseKey(key))?.texts.before.get(key);
+  return new DiffMasking(
+    [...policies, ...layers],
+    [
+      ...layers.map(stackOf),
+      ...environments.map(({ prefixes }) => prefixes),
+      // A pruned layer is neither in the manifest nor an environment.
+      ...plans.filter(({ layer }) => layer.removal).map(({ layer }) => chainOf(layer.prefix, storedTextOf)),
+    ],
+  );
+}
+
+function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {
+  for (const { layer, writes, leased = [] } of plans) {
+    if (writes.length > 0)
+      printFileWarnings(
+        layer,
+        writes.map(({ key }) => key),
+      );
+    for (const key of leased.filter(key => layer.values.has(key)))
+      warn(
+        `${locateKey(layer, key)}: ${key} has a lease, so it keeps its value; run apply again when it has expired`,
+      );
+  }
+  for (const warning of plans.flatMap(describeNewlyEncrypted)) warn(warning);
+  findingPrinter('apply')(plans.flatMap(({ findings }) => findings));
+}
+
+export function printFileWarnings(file: LayerFile, keys: readonly string[]): void {
+  for (const warning of file.source.warnings) warn(`${file.source.path}: ${warning}`);
+  for (const warning of describeLikelySecrets(file, keys)) warn(warning);
+}

@@ -1,0 +1,113 @@
+/*
+ * A run of some layers merges their files with what the other layers have in the store. If one commit changes several of
+ * them, that can give readers a stray value: one that is neither the old one, nor that of the files.
+ */
+import { existsSync, statSync } from 'node:fs';
+import type { Environment, Run } from '../../../client/tooling/apply/environments.ts';
+import {
+  BASE_PATH,
+  diffMembers,
+  flatMembersOf,
+  type LayerTexts,
+  type Texts,
+} from '../../../client/tooling/apply/members.ts';
+import { baseKeyOf, formatBase } from '../../../config/document/base.ts';
+import { parentsOf } from '../../../config/document/paths.ts';
+import { quoteForShell } from '../../../src/wire/shell.ts';
+import { formatTruncatedList } from '../../formats/tree.ts';
+import { type LayerFile, readLayerValues } from '../../manifest/layer-files.ts';
+import type { Layer } from '../../manifest/manifest.ts';
+import { warn } from '../../manifest/problems.ts';
+import { printError } from '../../program/output.ts';
+import type { ApplyInvocation } from './flags.ts';
+
+/** Prints the stray values of a run, and resolves with whether it may go on. `files` has those that are already read. */
+export async function reviewStrayValues(
+  { flags }: ApplyInvocation,
+  run: Run<Layer>,
+  environments: readonly Environment<Layer>[],
+  files: ReadonlyMap<string, LayerFile>,
+): Promise<boolean> {
+  const selected = run.plans.map(({ layer }) => layer.prefix);
+  const needed = new Set(selected);
+  const reader = new FileReader(files);
+  const places: string[] = [];
+  for (const { layer, changes, merge } of environments) {
+    const stack = [...layer.bases, layer];
+    const others = stack.filter(({ prefix }) => !selected.includes(prefix));
+    if (others.length === 0 || changes.length === 0) continue;
+    const texts = await reader.readAll(stack);
+    if (texts === undefined) continue;
+    const wanted = merge(texts);
+    // Types are left out, since that of a key from `set` is a guess.
+    const paths = changes.flatMap(({ path, after }) => (after?.text === wanted.get(path)?.text ? [] : path));
+    if (paths.length === 0) continue;
+    places.push(`${formatTruncatedList(paths)} in ${layer.prefix}`);
+    for (const { prefix } of await findLagging(run, others, reader, paths)) needed.add(prefix);
+  }
+  if (places.length === 0) return true;
+  const together = run.layers.flatMap(({ prefix }) => (needed.has(prefix) ? quoteForShell(prefix) : []));
+  const finding = `without the other layers, this run changes ${places.join(', and ')} to what the files do not say; run raftline apply ${together.join(' ')}`;
+  if (flags['dry-run'] || flags.overwrite) {
+    warn(finding);
+    return true;
+  }
+  printError(`apply: nothing was written; ${finding}, or add --overwrite`);
+  return false;
+}
+
+/** The layers whose files differ from the store in their base, or at, above or below these paths. Failing that, all. */
+async function findLagging(
+  { stored, parseJson }: Run,
+  layers: readonly Layer[],
+  reader: FileReader,
+  paths: readonly string[],
+): Promise<readonly Layer[]> {
+  const [strays, parents] = [new Set([BASE_PATH, ...paths]), new Set(paths.flatMap(parentsOf))];
+  const matters = (path: string): boolean =>
+    parents.has(path) || [path, ...parentsOf(path)].some(one => strays.has(one));
+  const lagging: Layer[] = [];
+  for (const layer of layers) {
+    const { prefix, bases } = layer;
+    const inStore = (await stored.readLayer(prefix, 'before')) ?? new Map();
+    const inFile = new Map(await reader.read(layer)).set(
+      baseKeyOf(prefix),
+      formatBase(prefix, bases.at(-1)?.prefix),
+    );
+    const differences = diffMembers(
+      flatMembersOf(prefix, inStore, parseJson),
+      flatMembersOf(prefix, inFile, parseJson),
+    );
+    if (differences.some(({ path }) => matters(path))) lagging.push(layer);
+  }
+  return lagging.length > 0 ? lagging : layers;
+}
+
+/** The run does not need the files of the layers above it. They may be missing, since another job generates them. */
+class FileReader {
+  readonly #values: Map<string, Texts | undefined>;
+
+  constructor(files: ReadonlyMap<string, LayerFile>) {
+    this.#values = new Map([...files].map(([prefix, { values }]) => [prefix, values]));
+  }
+
+  async read(layer: Layer): Promise<Texts | undefined> {
+    if (!this.#values.has(layer.prefix)) {
+      // Reading a pipe would wait for a writer.
+      const isFile = existsSync(layer.file) && statSync(layer.file).isFile();
+      this.#values.set(layer.prefix, isFile ? await readLayerValues(layer) : undefined);
+    }
+    return this.#values.get(layer.prefix);
+  }
+
+  /** Undefined if one of the files cannot be read. */
+  async readAll(layers: readonly Layer[]): Promise<LayerTexts[] | undefined> {
+    const stack: LayerTexts[] = [];
+    for (const layer of layers) {
+      const texts = await this.read(layer);
+      if (texts === undefined) return undefined;
+      stack.push({ prefix: layer.prefix, texts });
+    }
+    return stack;
+  }
+}

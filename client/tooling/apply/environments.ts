@@ -1,0 +1,103 @@
+/* What a run changes in each environment, which is a layer as its readers get it: merged over its bases. */
+
+import { isDeepStrictEqual } from 'node:util';
+import { parseBase } from '../../../config/document/base.ts';
+import type { JsonParser } from '../../../config/document/tree.ts';
+import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
+import { changedPathsOf, Excerpts } from './excerpts.ts';
+import {
+  diffMembers,
+  type FlatMembers,
+  type LayerTexts,
+  type MemberChange,
+  mergedMembersOf,
+} from './members.ts';
+import { type LayerPlan, stackOf, type WantedLayer } from './plan-layers.ts';
+import type { Moment, StoredLayers } from './stored-layers.ts';
+
+interface DeclaredLayer extends Pick<WantedLayer, 'prefix' | 'bases'> {
+  /** Whether the manifest itself calls it partial. */
+  readonly isPartial: boolean;
+}
+
+export interface Environment<Layer extends DeclaredLayer = DeclaredLayer> {
+  readonly layer: Layer;
+  /** The prefixes that its readers merge before or after the run. */
+  readonly prefixes: readonly string[];
+  readonly changes: readonly MemberChange[];
+  /** Merges other versions of its layers. The result has at least the members at the paths of `changes`. */
+  merge(layers: readonly LayerTexts[]): FlatMembers;
+}
+
+export interface Run<Layer extends DeclaredLayer = DeclaredLayer> {
+  /** All layers of the manifest. */
+  readonly layers: readonly Layer[];
+  readonly plans: readonly LayerPlan[];
+  readonly policies: readonly ListedPolicy[];
+  readonly stored: StoredLayers;
+  readonly parseJson: JsonParser;
+}
+
+/** Leaves out the layers that are new or have no base, and those that the user may not read with their bases. */
+export async function compareEnvironments<Layer extends DeclaredLayer>(
+  run: Run<Layer>,
+): Promise<Environment<Layer>[]> {
+  const { layers, plans, stored, parseJson } = run;
+  const written = plans.filter(({ writes }) => writes.length > 0);
+  if (written.length === 0) return [];
+  const isAffected = (prefixes: readonly string[]): boolean =>
+    prefixes.length > 1 && written.some(({ layer }) => prefixes.includes(layer.prefix));
+  let excerpts: Excerpts | undefined;
+
+  async function compare(layer: Layer): Promise<Environment<Layer> | undefined> {
+    // The store usually has the bases of the manifest. Then this saves a round trip for each of them.
+    const declared = isAffected(stackOf(layer)) ? stackOf(layer) : [];
+    const [, old, next] = await Promise.all([
+      stored.readStack(declared, 'before'),
+      storedStackOf(run, layer.prefix, 'before'),
+      storedStackOf(run, layer.prefix, 'after'),
+    ]);
+    const prefixes = [...new Set([...old, ...next])];
+    if (!isAffected(prefixes)) return undefined;
+    const [before, after] = await Promise.all([
+      stored.readStack(old, 'before'),
+      stored.readStack(next, 'after'),
+    ]);
+    if (before === undefined || after === undefined || before.at(-1)?.texts.size === 0) return undefined;
+    excerpts ??= new Excerpts(
+      written.flatMap(({ layer, texts, changes }) => changedPathsOf(layer.prefix, texts, changes.members)),
+    );
+    // Another base may change any member.
+    const part = isDeepStrictEqual(old, next) ? excerpts : undefined;
+    const merge = (stack: readonly LayerTexts[]): FlatMembers =>
+      mergedMembersOf(
+        stack.map(one => part?.of(one) ?? one),
+        parseJson,
+      );
+    return { layer, prefixes, changes: diffMembers(merge(before), merge(after)), merge };
+  }
+
+  return (await Promise.all(layers.map(compare))).filter(environment => environment !== undefined);
+}
+
+/** A layer over the bases that the store gives it, lowest first. A cycle ends where it would repeat. */
+async function storedStackOf(run: Run, prefix: string, moment: Moment): Promise<string[]> {
+  const stack: string[] = [];
+  let next: string | undefined = prefix;
+  while (next !== undefined && !stack.includes(next)) {
+    stack.unshift(next);
+    const text = await run.stored.readBaseText(next, moment);
+    next = text === undefined ? impliedBaseOf(run, next) : parseBase(next, text);
+  }
+  return stack;
+}
+
+/**
+ * A policy that is partial although the manifest does not say so was applied with a base. If that base's key is missing, as
+ * after a run of 0.15.0, the readers name the base themselves. Storing it gives them nothing new.
+ */
+function impliedBaseOf({ layers, policies }: Run, prefix: string): string | undefined {
+  const layer = layers.find(other => other.prefix === prefix);
+  const hadBase = !layer?.isPartial && policies.some(policy => policy.prefix === prefix && policy.partial);
+  return hadBase ? layer?.bases.at(-1)?.prefix : undefined;
+}
