@@ -219,8 +219,8 @@ function wantedValuesOf({ prefix, bases, values }: WantedLayer, hasBaseKey: bool
 
 /** The roles of the files that a change comes from. It is the manifest that names a base, and adds or removes a schema. */
 function changedRolesOf(writes: readonly Write[], { settings }: LayerChanges): FileRole[] {
-  const roles = settings.map(({ path, before, after }) =>
-    path === 'schema' && before && after ? 'schema' : 'manifest',
+  const roles = settings.map(
+    ({ path, before, after }): FileRole => (path === 'schema' && before && after ? 'schema' : 'manifest'),
   );
   const ofWrites = writes.map(({ key }): FileRole => (isBaseKey(key) ? 'manifest' : 'layer'));
   return FILE_ROLES.filter(role => ofWrites.includes(role) || roles.includes(role));
