@@ -63,6 +63,24 @@ export function layerAround(key: string, textOf: TextLookup): string | undefined
   return directoriesOf(key).findLast(directory => typeof textOf(baseKeyOf(directory)) === 'string');
 }
 
+/**
+ * The text for the copy of a base key. It names the copy of the base, or the base itself if that stays behind. Undefined
+ * if the layer is copied onto one of its bases, which must not inherit from itself.
+ */
+export function copyBaseKey(
+  key: string,
+  text: string,
+  copyOf: (key: string) => string | undefined,
+  textOf: TextLookup = () => undefined,
+): string | undefined {
+  const copyOfLayer = (prefix: string) => layerOfBaseKey(copyOf(baseKeyOf(prefix)) ?? '');
+  const layer = layerOfBaseKey(key);
+  if (layer === undefined) return text;
+  const [base, copy] = [parseBase(layer, text), copyOfLayer(layer)];
+  if (base === undefined || copy === undefined) return text;
+  return chainOf(base, textOf).includes(copy) ? undefined : formatBase(copy, copyOfLayer(base) ?? base);
+}
+
 function namesOf(prefix: string): string[] {
   return prefix.split('/').slice(0, -1);
 }

@@ -5,6 +5,7 @@ import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { hasCode } from '../../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../../client/keys/history.ts';
 import { decryptEach } from '../../../client/tooling/secrets/secret-keys.ts';
+import { copyBaseKey } from '../../../config/document/base.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
 import { findingsOfKey } from '../../../config/engine/read.ts';
 import { isSecretText, mayHoldCiphertext } from '../../../config/engine/secrets.ts';
@@ -286,6 +287,7 @@ async function printLines(
   const { as } = flags;
   const from = as === undefined ? prefix : keyPrefix(prefix);
   const exportedKeyOf = (key: string) => (as === undefined ? key : joinKey(as, key.slice(from.length)));
+  const copyOf = (key: string) => (key.startsWith(from) ? exportedKeyOf(key) : undefined);
   const lines = ndjson.stringify();
   // On Windows, the library ends lines with CRLF, and PowerShell corrupts non-ASCII characters.
   const windowsTransform = new Transform({
@@ -301,11 +303,13 @@ async function printLines(
   let binaryKeyCount = 0;
   let leasedCount = 0;
   try {
-    for await (const { key, value, lease } of read(from)) {
+    for await (const { key, value: stored, lease } of read(from)) {
       if (lease !== undefined && !flags.leased) {
         leasedCount += 1;
         continue;
       }
+      const value = as === undefined ? stored : copyBaseKey(key, stored ?? '', copyOf);
+      if (value === undefined) continue;
       const content = flags.base64
         ? { base64: Buffer.from(decodeBinaryValue(value ?? '')).toString('base64') }
         : { value };

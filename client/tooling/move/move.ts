@@ -1,3 +1,4 @@
+import { baseKeyOf, copyBaseKey, isBaseKey } from '../../../config/document/base.ts';
 import {
   directoriesOf,
   directoryOutlinedBy,
@@ -12,6 +13,7 @@ import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { endsWithName, excerpt, keyBytes } from '../../../src/wire/text.ts';
 import type { Client } from '../../client.ts';
+import { followBases } from '../../config/bases.ts';
 import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from '../../config/commit.ts';
 import type { Policy } from '../../config/policies.ts';
 import { type ReviewedPlan, type ReviewedWrite, review } from '../../config/review.ts';
@@ -21,7 +23,7 @@ import { WITH_OUTLINES } from '../../context/outlines.ts';
 import { ClientError, localError } from '../../errors.ts';
 import { batchesOf } from '../../keys/batches.ts';
 import { isSelected } from '../../keys/key-selection.ts';
-import { readOuterOutlines, readSurroundings } from '../../keys/surroundings.ts';
+import { readOuterOutlines, readPermitted, readSurroundings, textsOf } from '../../keys/surroundings.ts';
 import type { TxnOp } from '../../options.ts';
 import type { Entry } from '../../results.ts';
 import { readEntries, streamEntries } from '../read/stored-members.ts';
@@ -57,6 +59,8 @@ export class KeyMover {
   #surroundings = new Map<string, Entry>();
   /** The changes to those outlines. They are committed with the first batch. */
   #outerWrites: readonly ReviewedWrite[] = [];
+  /** The new texts of the base keys that move, by their old keys. */
+  #bases = new Map<string, string | undefined>();
   #policies: readonly Policy[] = [];
   #hasOutlines = false;
 
@@ -72,6 +76,7 @@ export class KeyMover {
   async scan(): Promise<{ readonly keys: number; readonly taken: readonly string[] }> {
     /** The new names, sorted as the old ones are listed. */
     const names: string[] = [];
+    const baseKeys: string[] = [];
     const firstFrom = (start: string) =>
       names[partitionPoint(0, names.length, index => byCodePoint(names[index] as string, start) < 0)];
     for await (const key of this.#listKeys(this.#from)) {
@@ -81,8 +86,10 @@ export class KeyMover {
         throw localError('BAD_REQUEST', message, { op: 'txn' }, { key });
       }
       names.push(name);
+      if (isBaseKey(key)) baseKeys.push(key);
       this.#hasOutlines ||= directoryOutlinedBy(name) !== undefined;
     }
+    this.#bases = await this.#copyBases(baseKeys);
     const taken: string[] = [];
     for await (const key of names.length === 0 ? [] : this.#listKeys(this.#to)) {
       const directory = directoryOutlinedBy(key);
@@ -97,7 +104,9 @@ export class KeyMover {
       else if (!isNear) continue;
       const version = directory === undefined && key !== this.#to ? UNREAD : await this.#client.get(key);
       if (version.value !== null) this.#destination.set(key, version);
-      if (isReplaced && !isOutline(key, version.value)) taken.push(key);
+      const base = this.#bases.get(this.#from + key.slice(this.#to.length));
+      const isLost = base === undefined ? !isOutline(key, version.value) : base !== version.value;
+      if (isReplaced && isLost) taken.push(key);
     }
     return { keys: names.length, taken };
   }
@@ -166,13 +175,31 @@ export class KeyMover {
     entries: ReadonlyMap<string, Version>,
     policies = this.#policies,
   ): ReviewedPlan {
-    const from = this.#from;
-    const keys = endsWithName(from) ? { key: from, recursive: true } : from;
-    const selects = (key: string) => isSelected(keys, key);
     return review(
       { base: this.#to, entries, policies },
-      { kind: 'move', from, selects, moved: byKey(batch), overwrites: this.#overwrites },
+      {
+        kind: 'move',
+        from: this.#from,
+        selects: key => this.#selects(key),
+        moved: byKey(batch),
+        overwrites: this.#overwrites,
+        bases: this.#bases,
+      },
     );
+  }
+
+  async #copyBases(keys: readonly string[]): Promise<Map<string, string | undefined>> {
+    const read = (names: readonly string[]) => readPermitted(this.#context, names, {});
+    const texts = textsOf((await followBases(await read(keys), base => read([baseKeyOf(base)]))).values());
+    const copyOf = (key: string) => (this.#selects(key) ? this.#newKeyOf(key) : undefined);
+    const moved = [...texts].filter(([key]) => this.#selects(key));
+    return new Map(
+      moved.map(([key, text]) => [key, copyBaseKey(key, text, copyOf, name => texts.get(name))]),
+    );
+  }
+
+  #selects(key: string): boolean {
+    return isSelected(endsWithName(this.#from) ? { key: this.#from, recursive: true } : this.#from, key);
   }
 
   /** The writes depend only on the outlines that moved ones are merged into. */

@@ -112,6 +112,8 @@ export interface MoveGoal {
   /** This batch, by the old keys. */
   readonly moved: ReadonlyMap<string, Version>;
   readonly overwrites: boolean;
+  /** The new texts of the base keys, by their old keys. Undefined for one that is only removed. */
+  readonly bases?: ReadonlyMap<string, string | undefined>;
 }
 
 /** Writes the secrets again, so that they are encrypted for the current recipients. Ciphertext needs its `plain` text. */

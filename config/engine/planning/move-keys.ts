@@ -28,13 +28,11 @@ export function planMove(target: Target, goal: MoveGoal): Draft {
     const key = newKeyOf(oldKey);
     const before = entries.get(key);
     const isMerged = isOutline(key, before?.value);
-    const after = isMerged
-      ? { ...original, value: mergeOutlines(before?.value, original.value ?? '') }
-      : original;
-    writes.push(
-      { key, before, after, lease: original.lease },
-      { key: oldKey, before: original, after: undefined },
-    );
+    const merged = isMerged ? mergeOutlines(before?.value, original.value ?? '') : original.value;
+    const value = goal.bases?.has(oldKey) ? goal.bases.get(oldKey) : merged;
+    if (value !== undefined)
+      writes.push({ key, before, after: { ...original, value }, lease: original.lease });
+    writes.push({ key: oldKey, before: original, after: undefined });
     oldKeys.set(key, oldKey);
   }
   const hidden = findHiddenKeys(target, writes, oldKeys);

@@ -96,6 +96,56 @@ describe(
       });
     });
 
+    slow.it('stays the base of a layer that is moved, whether it moves along or not', async () => {
+      await run('move', '/shop/', '/teams/shop/');
+      await run('move', '/teams/shop/canary', '/canary');
+      expect({
+        prod: await baseOf('/teams/shop/prod/'),
+        canary: await baseOf('/canary/'),
+        left: await run('export', '/shop/'),
+      }).to.deep.equal({ prod: '/teams/shop/common/', canary: '/teams/shop/prod/', left: '' });
+    });
+
+    slow.it('is replaced by a move only with --overwrite, unless it is the same', async () => {
+      await client.set('/next/a', '1');
+      await setBase('/next/', '/shop/common/');
+      await run('move', '/next/', '/shop/prod/');
+      await client.set('/next/b', '1');
+      await setBase('/next/', '/defaults/');
+      const { status, err } = await cluster.run('move', '/next/', '/shop/prod/');
+      expect({ status, base: await baseOf('/shop/prod/') }).to.deep.equal({
+        status: 1,
+        base: '/shop/common/',
+      });
+      expect(err).to.include(baseKeyOf('/shop/prod/'));
+      await run('move', '/next/', '/shop/prod/', '--overwrite');
+      expect(await baseOf('/shop/prod/')).to.equal('/defaults/');
+    });
+
+    for (const to of ['/shop/prod/', '/shop/common/'])
+      slow.it(`forms no cycle when a layer is moved onto its base ${to}`, async () => {
+        await run('move', '/shop/canary/', to, '--overwrite');
+        expect({
+          pool: await run('get', `${to}pool`),
+          prod: await baseOf('/shop/prod/'),
+          common: await baseOf('/shop/common/'),
+          left: await run('export', '/shop/canary/'),
+        }).to.deep.equal({ pool: '3\n', prod: '/shop/common/', common: undefined, left: '' });
+      });
+
+    slow.it('stays the base of a layer that is exported under another prefix', async () => {
+      const copy = async (from: string, as: string) =>
+        run('import', cluster.write('copy.ndjson', await run('export', from, `--as=${as}`)));
+      await copy('/shop/', '/teams/shop/');
+      await copy('/shop/prod/', '/eu/');
+      await copy('/shop/canary/', '/shop/prod/');
+      expect({
+        inTree: await baseOf('/teams/shop/prod/'),
+        alone: await baseOf('/eu/'),
+        ontoBase: await baseOf('/shop/prod/'),
+      }).to.deep.equal({ inTree: '/teams/shop/common/', alone: '/shop/common/', ontoBase: '/shop/common/' });
+    });
+
     slow.it('is not followed or shown by export, list and get', async () => {
       expect({
         export: await run('export', '/shop/prod/', '--format=yaml'),

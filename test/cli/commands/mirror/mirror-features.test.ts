@@ -4,6 +4,7 @@ import { json } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { type Client, connect } from '../../../../client/client.ts';
 import { currentPlatform } from '../../../../client/connection/platform.ts';
+import { baseKeyOf, formatBase, parseBase } from '../../../../config/document/base.ts';
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { LIMITS } from '../../../../src/wire/limits.ts';
 import { eventually } from '../../../shared/cluster.ts';
@@ -48,6 +49,13 @@ describe(
       return mirror.events;
     }
     const set = async (key: string, value = '1') => (await source.client.set(key, value)).rev;
+
+    slow.it('copies the base of a layer, which then names the copy of that base', async () => {
+      const rev = await set(baseKeyOf('/app/prod/'), formatBase('/app/prod/', '/app/common/'));
+      await mirrorUntil(rev, { to: '/copy/' });
+      const { value } = await target.client.get(baseKeyOf('/copy/prod/'));
+      expect(parseBase('/copy/prod/', value)).to.equal('/copy/common/');
+    });
     /** Compacts the history of the source, which forces the next mirror to resync. */
     async function compactSource(): Promise<number> {
       const rev = await set('/unrelated');
