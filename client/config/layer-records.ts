@@ -40,6 +40,11 @@ export function patternsIn(provenance: string | null | undefined): string[] | un
   return Array.isArray(patterns) && patterns.every(text => typeof text === 'string') ? patterns : undefined;
 }
 
+/** `apply` gives each layer a policy that keeps versions. */
+export function mayBeApplied({ keepVersions }: ListedPolicy): boolean {
+  return keepVersions !== undefined;
+}
+
 /**
  * Adds `forbidden` to the policies of the layers without recipients, as far as the user may read their records. Only the
  * layers that may hold a key with one of these prefixes are looked up.
@@ -52,10 +57,9 @@ export function withForbiddenSecrets<Policy extends ListedPolicy>(
 ): Promise<(Policy & PlanPolicy)[]> {
   return Promise.all(
     policies.map(async policy => {
-      const { prefix, recipients, keepVersions } = policy;
+      const { prefix, recipients } = policy;
       const overlaps = prefixes.some(other => other.startsWith(prefix) || prefix.startsWith(other));
-      // `apply` gives each layer a policy that keeps versions.
-      if (recipients !== undefined || keepVersions === undefined || !overlaps) return policy;
+      if (recipients !== undefined || !mayBeApplied(policy) || !overlaps) return policy;
       // The key of the record may be too long, and then no run has applied this prefix.
       const provenance = await context
         .request('get', { key: provenanceKeyOf(prefix) }, options)

@@ -6,36 +6,44 @@
  */
 
 import { kindOfChange, verdictOf } from './findings/verdicts.ts';
-import { withPermittedBases } from './planning/bases.ts';
 import type { Draft, Goal, Plan, Target, ValuesGoal, Write } from './planning/goals.ts';
 import { withGuards } from './planning/guards.ts';
+import { findChangedInheritance, Inheritance } from './planning/inheritance.ts';
 import { findListTails } from './planning/list-tails.ts';
 import { planMove } from './planning/move-keys.ts';
 import { findPatternProblems, PATTERN_SETTINGS } from './planning/pattern-rules.ts';
 import { planValues } from './planning/set-values.ts';
-import { keysAround, planKeys } from './planning/single-keys.ts';
+import { keysAround, keysInBases, planKeys } from './planning/single-keys.ts';
 import type { HiddenKey } from './planning/warnings.ts';
 import { applyRules } from './secrets/rules.ts';
 import { hasEncryptedPart } from './secrets.ts';
 
 export type { CopyGoal, EditGoal, ImportGoal, KeysGoal, PlanPolicy, Version } from './planning/goals.ts';
 export type { Goal, HiddenKey, Plan, Target, Write };
-export { findListTails, findPatternProblems, keysAround, PATTERN_SETTINGS };
+export {
+  findChangedInheritance,
+  findListTails,
+  findPatternProblems,
+  keysAround,
+  keysInBases,
+  PATTERN_SETTINGS,
+};
 
 export function plan(target: Target, goal: Goal): Plan {
-  const draft = draftOf(target, goal);
-  const findings = [...draft.findings, ...applyRules(target, goal, draft)].filter(
+  const inherited = new Inheritance(target, 'values' in goal ? goal.values.keys() : []);
+  const draft = draftOf(target, goal, inherited);
+  const findings = [...draft.findings, ...applyRules(target, goal, draft, inherited)].filter(
     ({ code, keys }) => keys.length > 0 && verdictOf(code, kindOfChange(goal)) !== 'off',
   );
   return { ...draft, ...withGuards(target, goal, draft.writes), findings };
 }
 
-function draftOf(target: Target, goal: Goal): Draft {
+function draftOf(target: Target, goal: Goal, inherited: Inheritance): Draft {
   if (goal.kind === 'move') return planMove(target, goal);
   if (goal.kind === 'rotate') return planRotation(target);
   return goal.kind === 'set' || goal.kind === 'edit-key'
-    ? planKeys(target, goal)
-    : planValues(target, withPermittedBases(goal as ValuesGoal));
+    ? planKeys(target, goal, inherited)
+    : planValues(target, goal as ValuesGoal, inherited);
 }
 
 function planRotation({ entries, policies }: Target): Draft {

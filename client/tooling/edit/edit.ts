@@ -1,6 +1,8 @@
-import { isBaseKey } from '../../../config/document/base.ts';
+import { baseKeyOf, isBaseKey } from '../../../config/document/base.ts';
+import { directoriesOf } from '../../../config/document/outline.ts';
 import type { PlanPolicy, Version } from '../../../config/engine/plan.ts';
 import type { Identity } from '../../age/identity.ts';
+import { readBases } from '../../config/bases.ts';
 import { changePlanOf, type PlanWithFindings } from '../../config/change-plan.ts';
 import {
   contextOfClient,
@@ -10,6 +12,7 @@ import {
   targetOf,
 } from '../../config/target.ts';
 import { readState } from '../../keys/key-state.ts';
+import { readPermitted } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
 
 export interface EditedValue {
@@ -50,7 +53,14 @@ export async function loadDocument(
   const context = contextOfClient(client);
   const identity = identityFrom(context, options);
   const state = await readState(context, { keys: prefix, base: prefix }, {});
-  const target = await targetOf(context, state, {});
+  const outerBaseKeys = directoriesOf(prefix)
+    .filter(directory => directory !== prefix)
+    .map(baseKeyOf);
+  const [target, outer] = await Promise.all([
+    targetOf(context, state, {}),
+    readPermitted(context, outerBaseKeys, {}),
+  ]);
+  const baseEntries = await readBases(context, [...outer, ...state.entries.values()]);
   const entries = new Map(target.entries);
   const texts = new Map<string, string>();
   for (const [path, entry] of state.entries) {
@@ -70,7 +80,7 @@ export async function loadDocument(
         removes: ofPath(path => texts.has(path)),
         keeps: ofPath(path => masked.has(path) || (state.entries.has(path) && !hasName(path))),
       } as const;
-      return changePlanOf(context, state, { ...target, entries }, goal, { identity });
+      return changePlanOf(context, state, { ...target, entries, baseEntries }, goal, { identity });
     },
   };
 }

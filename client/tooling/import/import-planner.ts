@@ -3,17 +3,31 @@
  * not fit in memory, so it is planned batch by batch while it is written.
  */
 
-import { isBaseKey } from '../../../config/document/base.ts';
+import { isBaseKey, layerAround } from '../../../config/document/base.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline } from '../../../config/document/outline.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
-import { findListTails, type ImportGoal, type Target, type Version } from '../../../config/engine/plan.ts';
-import { mayBeRefused, secretsOf } from '../../../config/engine/secrets.ts';
+import {
+  findListTails,
+  type ImportGoal,
+  type PlanPolicy,
+  type Target,
+  type Version,
+} from '../../../config/engine/plan.ts';
+import { isContainer, mayBeRefused, secretsOf } from '../../../config/engine/secrets.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { excerpt } from '../../../src/wire/text.ts';
 import type { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
-import { exemptFromReview, type ReviewedPlan, type ReviewedWrite, review } from '../../config/review.ts';
+import { readBases } from '../../config/bases.ts';
+import type { Policy } from '../../config/policies.ts';
+import {
+  exemptFromReview,
+  judge,
+  type ReviewedPlan,
+  type ReviewedWrite,
+  review,
+} from '../../config/review.ts';
 import { byKey, contextOfClient, withoutReencryptions } from '../../config/target.ts';
 import type { ReplyTo } from '../../connection/call.ts';
 import type { ClientContext } from '../../context/context.ts';
@@ -36,6 +50,7 @@ import {
 } from '../read/stored-members.ts';
 import { withoutForbiddenOutlines } from './forbidden-outlines.ts';
 import { type ImportCounts, ImportWriter } from './import-writer.ts';
+import { findLostBases, readLayersNear, type StoredLayers } from './layers.ts';
 import type { SourceSummary } from './source-summary.ts';
 
 /** Beyond this total, the secrets that --prune finds are bulk data, and their values are not held. */
@@ -105,7 +120,7 @@ export interface ImportPlan {
 }
 
 interface Basis {
-  readonly policies: Target['policies'];
+  readonly policies: readonly (Policy & PlanPolicy)[];
   readonly identity: Identity | undefined;
   readonly parsedAgainst: ParsedAgainst | undefined;
 }
@@ -127,6 +142,7 @@ export class ImportPlanner {
   readonly #context: ClientContext;
   readonly #request: ImportRequest;
   readonly #basis: Basis;
+  #baseEntries: Target['entries'] = new Map();
 
   constructor(client: Client, request: ImportRequest, basis: Basis) {
     this.#client = client;
@@ -142,15 +158,33 @@ export class ImportPlanner {
     const base = request.prefix ?? commonDirectoryOf(keys);
     const names = [...keys, ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
     const segments = [...names, ...(request.file?.segments ?? []), ...listSegmentsOf(names, request.file)];
-    if (values === undefined) return this.#planBulkData(base);
-    const [members, surroundings, own, user] = await Promise.all([
+    const { policies } = this.#basis;
+    if (values === undefined) {
+      const scope = request.summary?.commonPrefix ?? base;
+      await this.#loadBases(await readLayersNear(this.#context, scope, policies), []);
+      return this.#planBulkData(base);
+    }
+    const directories = new Set(keys.flatMap(directoriesOf));
+    const [layers, members, surroundings, own, user] = await Promise.all([
+      readLayersNear(
+        this.#context,
+        base,
+        policies.filter(({ prefix }) => directories.has(prefix)),
+      ),
       this.#readMembers(base, segments, values),
       readSurroundings(this.#context, base, {}),
       readEntries(this.#context, values.has(base) ? [base] : []),
       request.file && this.#context.request('whoami', {}).catch(ignoreUnsupported),
     ]);
+    await this.#loadBases(layers, members?.entries ?? []);
     if (members === undefined) return this.#planBulkData(base);
     return this.#planDocument(base, { values, segments, members, around: [...surroundings, ...own], user });
+  }
+
+  /** Rejects if a layer has lost its base. */
+  async #loadBases(layers: StoredLayers, members: readonly Entry[]): Promise<void> {
+    judge('import', await findLostBases(layers, this.#request));
+    this.#baseEntries = await readBases(this.#context, [...layers.baseKeys, ...members]);
   }
 
   /** A file is merged with the outlines of its own objects even if not all members around it can be read. */
@@ -218,8 +252,12 @@ export class ImportPlanner {
     const { isExport, summary } = this.#request;
     const { policies } = this.#basis;
     const hasRules = !isExport || policies.some(({ forbidden }) => forbidden);
-    if (hasRules && (summary?.mayBeRefused(policies) ?? true))
-      for await (const _ of this.#planBatches(({ key, value }) => mayBeRefused(policies, key, value)));
+    // Only a JSON value can cover an inherited secret.
+    const needsReview = ({ key, value }: ImportedKey) =>
+      mayBeRefused(policies, key, value) ||
+      (layerAround(key, name => this.#baseEntries.get(name)?.value) !== undefined && isContainer(value));
+    if (hasRules && (this.#baseEntries.size > 0 || (summary?.mayBeRefused(policies) ?? true)))
+      for await (const _ of this.#planBatches(needsReview));
     const pruned = await this.#findPruned(base, []);
     const goal = { values: new Map(), ...this.#pruningGoal(base, pruned), isVerbatim: true };
     const planned = await this.#planGoal({ base, entries: new Map(pruned?.planned) }, goal);
@@ -261,7 +299,7 @@ export class ImportPlanner {
   ): Promise<ReviewedPlan> {
     const { isExport, parseJson, isReviewed } = this.#request;
     const { policies, identity, parsedAgainst } = this.#basis;
-    const target = { ...stored, policies };
+    const target = { ...stored, policies, baseEntries: this.#baseEntries };
     const values = await withoutReencryptions(target, goal.values, identity);
     const mergedMods = parsedAgainst?.objectMods;
     return review(target, {

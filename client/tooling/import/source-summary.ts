@@ -21,9 +21,14 @@ export class SourceSummary {
     return this.#comparedChars > MAX_COMPARED_CHARS;
   }
 
+  /** What all keys begin with. */
+  get commonPrefix(): string {
+    return this.#commonPrefix ?? '';
+  }
+
   /** False if `mayBeRefused` is false for every key. */
   mayBeRefused(policies: readonly PlanPolicy[]): boolean {
-    const near = policiesNear(policies, this.#commonPrefix ?? '');
+    const near = policiesNear(policies, this.commonPrefix);
     return (
       this.#hasSuspects ||
       near.some(({ encrypt, sensitive, forbidden }) => (encrypt ?? sensitive ?? forbidden) !== undefined)

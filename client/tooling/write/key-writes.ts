@@ -1,9 +1,10 @@
 /* Loads the target of a `set` or a `txn`, and reviews it. What the user may not read is not checked. */
 
 import type { Finding } from '../../../config/engine/findings.ts';
-import { type KeysGoal, keysAround, plan, type Version } from '../../../config/engine/plan.ts';
+import { type KeysGoal, keysAround, keysInBases, plan, type Version } from '../../../config/engine/plan.ts';
 import { leavesOf, looksSecret } from '../../../config/engine/secrets.ts';
 import { isInRange } from '../../../src/wire/key-ranges.ts';
+import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
 import { withForbiddenSecrets } from '../../config/layer-records.ts';
 import { review } from '../../config/review.ts';
@@ -40,13 +41,14 @@ export async function reviewRequest(
 ): Promise<BranchFindings> {
   const written = valueFieldsOf(request.op, request).filter(({ isCondition }) => !isCondition);
   if (written.length === 0) return { succeeded: [], failed: [] };
-  const [policies, entries] = await Promise.all([
+  const [ownPolicies, { entries, basePolicies }] = await Promise.all([
     loadPolicies(client, written),
     loadEntries(client, written),
   ]);
+  const policies = distinctPolicies([...basePolicies, ...ownPolicies]);
   const edited = entries.get(request.key as string);
   if (edited !== undefined && plain !== undefined) entries.set(request.key as string, { ...edited, plain });
-  const target = { base: '', entries, policies };
+  const target = { base: '', entries, policies, baseEntries: entries };
   // `set KEY ""` is a way to delete a secret. An emptied editor, or an unset variable in a txn, may be an accident.
   const namedRemovals = new Set(kind === 'set' && request.value === '' ? [request.key as string] : []);
 
@@ -83,16 +85,31 @@ async function loadPolicies(client: Client, written: readonly ValueField[]) {
   return distinctPolicies([...all, ...layers]);
 }
 
-/** One round of reads suffices, unless an outline lists another spelling of a new key, or a section in its place. */
-async function loadEntries(client: Client, written: readonly ValueField[]): Promise<Map<string, Version>> {
+/**
+ * Takes one round of reads for the layer, and one for each base. It takes another if an outline lists a second spelling of
+ * a new key, or a section in its place.
+ */
+async function loadEntries(
+  client: Client,
+  written: readonly ValueField[],
+): Promise<{ readonly entries: Map<string, Version>; readonly basePolicies: ListedPolicy[] }> {
   const keys = written.map(({ key }) => key);
   const entries = new Map<string, Version>();
+  const basePolicies: ListedPolicy[] = [];
   for (const asked = new Set<string>(); ; ) {
-    const unread = [...keysAround(keys, entries)].filter(key => !asked.has(key));
-    if (unread.length === 0) return entries;
+    const overridden = keysInBases(keys, entries);
+    const unread = [...keysAround([...keys, ...overridden], entries)].filter(key => !asked.has(key));
+    if (unread.length === 0) return { entries, basePolicies };
+    const [found, policies = []] = await Promise.all([
+      readScattered(contextOfClient(client), unread),
+      policiesAround(
+        client,
+        overridden.filter(key => !asked.has(key)),
+      ).catch(ignoring('DENIED')),
+    ]);
     for (const key of unread) asked.add(key);
-    for (const { key, value } of await readScattered(contextOfClient(client), unread))
-      entries.set(key, { value });
+    for (const { key, value } of found) entries.set(key, { value });
+    basePolicies.push(...policies);
   }
 }
 

@@ -24,6 +24,7 @@ const VERDICTS: Readonly<Record<Code, Row>> = {
   retyped: { default: 'off', ...SLIP },
   'hides-section': { default: 'off', ...SLIP },
   'below-value': { default: 'off', ...SLIP },
+  'below-inherited': { default: 'off', ...SLIP },
   'new-spelling': { default: 'off', ...SLIP },
 
   // A secret is replaced only by a secret. An import keeps the secret in place of a blank.
@@ -34,6 +35,7 @@ const VERDICTS: Readonly<Record<Code, Row>> = {
   'secret-exposed': { default: 'off', edit: 'refuse', 'edit-key': 'refuse' },
   'secret-orphaned': { default: 'refuse', export: 'off' },
   'secret-hidden': { default: 'refuse', update: 'off', edit: 'off', apply: 'off', move: 'off' },
+  'secret-covered': { default: 'off', import: 'refuse' },
   'secret-split': { default: 'refuse' },
   'no-recipients': { default: 'refuse', rotate: 'off' },
   'unusable-token': { default: 'refuse', ...COPIES, update: 'off', apply: 'off' },
@@ -60,6 +62,10 @@ const VERDICTS: Readonly<Record<Code, Row>> = {
   'plain-source': WARN,
   'pin-missing': WARN,
   withheld: WARN,
+
+  // No command leaves an environment half changed.
+  'deployment-split': { default: 'refuse' },
+  'base-lost': { default: 'refuse' },
 
   // Recipients.
   'unrotated-ciphertext': WARN,

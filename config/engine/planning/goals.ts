@@ -6,6 +6,7 @@ import type { EncryptionPolicy } from '../../document/encrypted.ts';
 import type { PathPatterns } from '../../document/path-patterns.ts';
 import type { JsonParser } from '../../document/tree.ts';
 import type { ReadFinding } from '../reading/warnings.ts';
+import type { Inheritance } from './inheritance.ts';
 import type { HiddenKey, PlanFinding } from './warnings.ts';
 
 export interface PlanPolicy extends EncryptionPolicy {
@@ -32,6 +33,8 @@ export interface Target {
   /** By key: the affected keys, and the values and outlines of the directories around them. */
   readonly entries: ReadonlyMap<string, Version>;
   readonly policies: readonly PlanPolicy[];
+  /** By key: the keys that name the bases of the affected layers, and what those bases have at the affected paths. */
+  readonly baseEntries?: ReadonlyMap<string, Version>;
   /** How the policies spell a key. Only in a namespace can two strings name the same key. */
   readonly canonicalKey?: (key: string) => string;
   /** The ranges whose keys without a lease must stay as they were at `rev`, when they were read. */
@@ -166,6 +169,7 @@ export interface Change {
   readonly goal: Goal;
   readonly policies: readonly PlanPolicy[];
   readonly stored: ReadonlyMap<string, Version>;
+  readonly inherited: Inheritance;
   readonly writes: readonly Write[];
   readonly draft: Draft;
   readonly keyOf: (name: string) => string;

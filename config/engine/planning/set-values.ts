@@ -10,22 +10,24 @@ import { policiesNear } from '../../document/policy-index.ts';
 import { layerOf, READERS, read } from '../read.ts';
 import { SecretKeeper } from '../secrets/keep-secrets.ts';
 import { hasEncryptedPart, mayHoldCiphertext, sensitiveLeavesOf } from '../secrets.ts';
-import { withoutBases } from './bases.ts';
+import { withoutBases, withPermittedBases } from './bases.ts';
 import { reviewPromotion } from './canary-differences.ts';
 import type { CopyGoal, Draft, PlanPolicy, SkipReason, Target, ValuesGoal, Version, Write } from './goals.ts';
+import type { Inheritance } from './inheritance.ts';
 import { type Change, type ResolvedChange, resolveChange } from './merge-outlines.ts';
 import { findRespelledNumbers } from './respelled-numbers.ts';
 import { findingsOfHidden, type PlanFinding } from './warnings.ts';
 
-export function planValues(target: Target, goal: ValuesGoal): Draft {
+export function planValues(target: Target, goal: ValuesGoal, inherited: Inheritance): Draft {
   if (goal.kind === 'rollback') return compare(target, keepEmptyLayers(target, goal));
   if (goal.kind !== 'import') return compare(target, keepHiddenKeys(target, goal));
-  const keeper = new SecretKeeper(target, goal);
+  const keeper = new SecretKeeper(target, goal, inherited);
   const draft = compare(target, keeper.goalWithSecrets(), keeper.kept);
   return { ...draft, findings: [...draft.findings, ...keeper.findings] };
 }
 
-function compare(target: Target, goal: ValuesGoal, keptSecrets = new Set<string>()): Draft {
+function compare(target: Target, requested: ValuesGoal, keptSecrets = new Set<string>()): Draft {
+  const goal = withPermittedBases(requested);
   const { entries, base } = target;
   const leased = goal.kind === 'import' ? [] : leasedKeysOf(entries, goal.values);
   const skips = new Skips(target, goal, leased);

@@ -1,8 +1,15 @@
 /* Plans a write of single keys, which must keep the shape of the document around them. */
 
+import { baseKeyOf, chainOf, layerAround } from '../../document/base.ts';
 import { isPlaceholder } from '../../document/document.ts';
 import { isJsonObject } from '../../document/json-members.ts';
-import { directoriesOf, guessTypeOf, type MemberType, outlineKeyOf } from '../../document/outline.ts';
+import {
+  directoriesOf,
+  guessTypeOf,
+  isOutline,
+  type MemberType,
+  outlineKeyOf,
+} from '../../document/outline.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
 import { plainScalar } from '../../document/plain-scalar.ts';
@@ -11,12 +18,14 @@ import { startsWithToken } from '../../document/token.ts';
 import type { Finding } from '../findings.ts';
 import { isArmoured, isSwitch, looksSecret, secretsOf } from '../secrets.ts';
 import type { Draft, KeysGoal, Target } from './goals.ts';
+import type { Inheritance } from './inheritance.ts';
 
 /** The keys that a target needs for these writes. Call it again with what they hold, since an outline may name more. */
 export function keysAround(keys: Iterable<string>, known: Target['entries']): Set<string> {
   const document = new Surroundings(known);
   const around = new Set<string>();
   for (const key of keys) {
+    for (const directory of directoriesOf(key)) around.add(baseKeyOf(directory));
     const nested = nestedSpellingOf(key);
     for (const near of [key, nested, ...parentsOf(key), ...directoriesOf(nested).map(outlineKeyOf)])
       around.add(near);
@@ -28,32 +37,50 @@ export function keysAround(keys: Iterable<string>, known: Target['entries']): Se
   return around;
 }
 
+/** The keys that these keys would override in the bases of their layers, as far as those are known. */
+export function keysInBases(keys: Iterable<string>, known: Target['entries']): string[] {
+  const textOf = (key: string) => known.get(key)?.value;
+  return [...keys].flatMap(key => {
+    const layer = layerAround(key, textOf);
+    if (layer === undefined) return [];
+    return chainOf(layer, textOf)
+      .slice(0, -1)
+      .map(base => base + key.slice(layer.length));
+  });
+}
+
 /** The request is sent as it is, so an unchanged value is a write too. */
-export function planKeys({ entries, policies }: Target, goal: KeysGoal): Draft {
+export function planKeys({ entries, policies }: Target, goal: KeysGoal, inherited: Inheritance): Draft {
   const writes = [...goal.values].map(([key, after]) => ({ key, before: entries.get(key), after }));
   const result = new Surroundings([...[...entries].filter(([key]) => !goal.removes?.(key)), ...goal.values]);
+  result.inherit(inherited);
   const findings: Finding[] = [];
-  for (const { key, before } of writes.filter(write => result.values.has(write.key))) {
-    const was = result.typeLostBy(key, before?.plain ?? before?.value);
+  for (const { key, before } of writes.filter(write => !isOutline(write.key, write.after.value))) {
+    const replaced = before ?? inherited.values.get(key);
+    const was = result.typeLostBy(key, replaced?.plain ?? replaced?.value);
     const deletesSecret =
-      goal.namedRemovals?.has(key) && [...secretsOf(policies, key, before?.value)].length > 0;
+      goal.namedRemovals?.has(key) && [...secretsOf(inherited.policies, key, replaced?.value)].length > 0;
     if (was !== undefined && !goal.typedBySchema?.has(key) && !deletesSecret)
       findings.push({ code: 'retyped', keys: [key], was });
     const original = result.otherSpellingOf(key);
     if (before !== undefined) {
-      if (original === nestedSpellingOf(key))
+      if (original === nestedSpellingOf(key) && !inherited.values.has(original))
         findings.push({ code: 'second-spelling', keys: [original], later: key });
       continue;
     }
-    if (original !== undefined) findings.push({ code: 'new-spelling', keys: [key], original });
-    if (result.membersBelow(key).some(member => result.values.has(member) || result.isNull(member)))
+    if (original !== undefined && replaced === undefined)
+      findings.push({ code: 'new-spelling', keys: [key], original });
+    const members = replaced === undefined ? result.membersBelow(key) : [];
+    if (members.some(member => result.values.has(member) || result.isNull(member)))
       findings.push({ code: 'hides-section', keys: [key] });
     const hiddenBy = [...result.parentsOf(key)].findLast(parent => result.hidesKeysBelow(parent));
     const isInDocument = () =>
       directoriesOf(key).some(directory => result.directories.has(directory)) ||
       policiesNear(policies, key).some(({ prefix }) => key.startsWith(prefix));
-    if (hiddenBy !== undefined && isInDocument())
-      findings.push({ code: 'below-value', keys: [key], hiddenBy });
+    if (hiddenBy === undefined || !isInDocument()) continue;
+    const source = goal.values.has(hiddenBy) ? undefined : inherited.values.get(hiddenBy)?.key;
+    if (source === undefined) findings.push({ code: 'below-value', keys: [key], hiddenBy });
+    else findings.push({ code: 'below-inherited', keys: [key], source });
   }
   return { writes, findings };
 }
@@ -64,8 +91,18 @@ class Surroundings extends OutlineIndex {
 
   constructor(versions: Iterable<readonly [string, { readonly value: string | null }]>) {
     super([...versions].map(([key, { value }]) => [key, value ?? '']));
-    for (const key of this.members.keys())
-      this.#membersBySpelling.set(plainSpellingOf(key), [...this.#spelledLike(key), key]);
+    for (const key of this.members.keys()) this.#addSpelling(key);
+  }
+
+  /** Adds what the layer itself lacks. An inherited object hides no key, since a layer can override its members. */
+  inherit({ directories, members, values }: Inheritance): void {
+    for (const directory of directories) this.directories.add(directory);
+    for (const [key, member] of [...members].filter(([key]) => !this.members.has(key))) {
+      this.members.set(key, member);
+      this.#addSpelling(key);
+    }
+    for (const [key, { value, isObject }] of values)
+      if (!isObject && !this.values.has(key)) this.values.set(key, value);
   }
 
   /** Properties can have outlines too, but no parent lists their objects. So a logger may get a parent. */
@@ -123,6 +160,10 @@ class Surroundings extends OutlineIndex {
     const text = this.values.get(key);
     if (text === undefined) return false;
     return this.members.has(key) || (isJsonObject(text) && (!isPlaceholder(text) || this.isExactAt(key)));
+  }
+
+  #addSpelling(key: string): void {
+    this.#membersBySpelling.set(plainSpellingOf(key), [...this.#spelledLike(key), key]);
   }
 
   #spelledLike(key: string): string[] {

@@ -12,6 +12,19 @@ export interface HiddenKey {
   readonly hiddenBy: string;
 }
 
+/** Revision `rev` changed `keys` in a base, together with a layer in `prefix` that would go back to `pastRev` alone. */
+interface SplitDeployment {
+  readonly code: 'deployment-split';
+  readonly rev: number;
+  readonly prefix: string;
+  readonly pastRev: number;
+  /** The prefix that has both, if there is one but `/`. */
+  readonly common?: string;
+  /** Otherwise the changed bases, lowest first. */
+  readonly bases?: readonly string[];
+  readonly hasSecret: boolean;
+}
+
 type Facts =
   /** The value of `hiddenBy` takes the place of `keys` in the document. */
   | { readonly code: 'hidden'; readonly hiddenBy: string }
@@ -27,11 +40,15 @@ type Facts =
   | { readonly code: 'retyped'; readonly was: keyof typeof TYPE_ADVICE }
   | { readonly code: 'hides-section' }
   | { readonly code: 'below-value'; readonly hiddenBy: string }
+  | { readonly code: 'below-inherited'; readonly source: string }
   | { readonly code: 'new-spelling'; readonly original: string }
   // pattern-rules.ts explains these codes. The `keys` of the last are patterns.
   | { readonly code: 'pattern-misses'; readonly pattern: string; readonly pinnedIn?: string }
   | { readonly code: 'pin-lost' }
   | { readonly code: 'pattern-unmatched' }
+  | SplitDeployment
+  /** `keys` are layers for which `apply` has written a base, whose key is gone. */
+  | { readonly code: 'base-lost' }
   // canary-differences.ts explains these codes.
   | { readonly code: 'lower-layers-uncovered' }
   | { readonly code: 'stale-properties' }
@@ -78,6 +95,8 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
     `${listKeys(keys)} is a section, whose members this value would hide; set one of them, or replace the section with raftline edit PREFIX --format yaml`,
   'below-value': ({ keys, hiddenBy }) =>
     `${listKeys(keys)} would be hidden by the value of ${quoteKey(hiddenBy)}; change that value with raftline edit, or remove it first`,
+  'below-inherited': ({ keys, source }) =>
+    `${listKeys(keys)} would turn the value that it inherits from ${quoteKey(source)} into a section; override that value as a whole`,
   'new-spelling': ({ keys, original }) =>
     `${listKeys(keys)} would be a second spelling of ${quoteKey(original)}; set that key instead`,
   'pattern-misses': ({ keys, pattern, pinnedIn }) => {
@@ -89,6 +108,18 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
   'pin-lost': ({ keys }) =>
     `the new list replaces the old one, and would no longer pin ${listKeys(keys)}; repeat the patterns that stay`,
   'pattern-unmatched': ({ keys }) => `no stored key matches ${listKeys(keys)} yet`,
+  'deployment-split': ({ keys, rev, prefix, pastRev, common, bases = [], hasSecret }) => {
+    const command = (name: string) => `raftline rollback ${quoteForShell(name)} --rev ${pastRev}`;
+    const whole = (name: string) => command(name) + (hasSecret ? ' --include-encrypted' : '');
+    const both =
+      common === undefined
+        ? `run ${bases.map(whole).join(' and ')} first`
+        : `run ${whole(common)} to undo both, with all else in that prefix`;
+    const problem = `revision ${rev} also changed ${listKeys(keys)}, which ${quoteKey(prefix)} inherits, so this would undo half of it`;
+    return `${problem}; ${both}, or ${command(`only:${prefix}`)} to leave the base as it is`;
+  },
+  'base-lost': ({ keys }) =>
+    `the key that names the base is missing in ${listKeys(keys)}, so readers would get these values without the inherited ones; run raftline apply, which restores it`,
   'lower-layers-uncovered': ({ keys }) =>
     `an object replaces the value of ${listKeys(keys)}, so the members that a lower layer has there will appear, although a canary did not see them; if there is such a layer, remove the unwanted members from it, or override them in the target`,
   'stale-properties': ({ keys }) =>

@@ -3,12 +3,14 @@
 import type { ValuePart } from '../../document/encrypted.ts';
 import { isJsonObject } from '../../document/json-members.ts';
 import { jsonTextOf } from '../../document/json-text.ts';
+import type { Member } from '../../document/outline.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
 import { isSensitive } from '../../document/sensitive.ts';
 import { trimName } from '../../document/shape.ts';
 import { type ConfigMap, type ConfigNode, Literal, unlessTooComplex } from '../../document/tree.ts';
 import type { ImportGoal, Target } from '../planning/goals.ts';
+import type { Inheritance } from '../planning/inheritance.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
 import {
   filledKeysOf,
@@ -27,6 +29,7 @@ import {
   propertiesOf,
   propertyListsOf,
 } from './list-items.ts';
+import { realSecretsOf } from './replacements.ts';
 import type { SecretFinding } from './warnings.ts';
 
 /** Makes a goal that has the stored secrets in the place of its blanks. */
@@ -36,17 +39,19 @@ export class SecretKeeper {
   readonly findings: SecretFinding[] = [];
   readonly #target: Target;
   readonly #goal: ImportGoal;
+  readonly #inherited: Inheritance;
   /** The new key of each member of a list of properties. Undefined if its item has no match. */
   readonly #newKeys = new Map<string, string | undefined>();
   /** Those members whose position in the list the file fills. */
   readonly #overwritten = new Set<string>();
   /** The members of the lists in which the file has a new item without a secret. */
   readonly #besideNewItem = new Set<string>();
-  #nulls: ReadonlySet<string> | undefined;
+  #outlines: { readonly index: OutlineIndex; readonly nulls: ReadonlySet<string> } | undefined;
 
-  constructor(target: Target, goal: ImportGoal) {
+  constructor(target: Target, goal: ImportGoal, inherited: Inheritance) {
     this.#target = target;
     this.#goal = goal;
+    this.#inherited = inherited;
   }
 
   goalWithSecrets(): ImportGoal {
@@ -89,8 +94,11 @@ export class SecretKeeper {
           if (isBlankText(values.get(parent)?.value ?? 'absent')) this.kept.add(parent);
       }
     }
+    const nulls = this.#keepInherited();
     const keeps = (key: string) => !shifted.has(key) && (this.kept.has(key) || goal.keeps?.(key) === true);
-    return { ...goal, values, keeps, removes: key => shifted.has(key) || goal.removes?.(key) === true };
+    const removes = (key: string) =>
+      shifted.has(key) || goal.removes?.(key) === true || nulls.some(name => key.startsWith(`${name}/`));
+    return { ...goal, values, keeps, removes };
   }
 
   /** This cannot be refused, since ciphertext may hold that very reference from the last import. */
@@ -104,8 +112,37 @@ export class SecretKeeper {
     const { values, removes, keeps } = this.#goal;
     if (keeps?.(key)) return false;
     if (values.has(key) || removes?.(key)) return true;
-    this.#nulls ??= nullsOf(new OutlineIndex([...values].map(([name, { value }]) => [name, value ?? ''])));
-    return [key, ...parentsOf(key)].some(name => this.#nulls?.has(name) || values.has(name));
+    return [key, ...parentsOf(key)].some(name => this.#nullAt(name) !== undefined || values.has(name));
+  }
+
+  /** How the file lists a null. */
+  #nullAt(key: string): Member | undefined {
+    if (this.#outlines === undefined) {
+      const index = new OutlineIndex([...this.#goal.values].map(([name, { value }]) => [name, value ?? '']));
+      this.#outlines = { index, nulls: nullsOf(index) };
+    }
+    return this.#outlines.nulls.has(key) ? this.#outlines.index.members.get(key) : undefined;
+  }
+
+  /** A layer keeps a secret of its base by not overriding it. Returns the nulls that then only remove the layer's own keys. */
+  #keepInherited(): string[] {
+    const nulls = new Set<string>();
+    const { values, policies } = this.#inherited;
+    for (const [key, { key: source, value }] of values) {
+      if (realSecretsOf(policies, key, value).length === 0) continue;
+      const erases = (name: string): boolean => {
+        const wanted = this.#goal.values.get(name)?.value;
+        if (typeof wanted === 'string') return isBlankText(wanted) || this.#isReferenceTo(value, wanted);
+        // A YAML name without a value leaves an inherited section alone.
+        return this.#nullAt(name) !== undefined && (name === key || !this.#nullAt(name)?.blank);
+      };
+      for (const name of [key, ...parentsOf(key)].filter(erases)) {
+        this.kept.add(name);
+        this.findings.push({ code: 'secret-kept', keys: [source] });
+        if (!this.#goal.values.has(name)) nulls.add(name);
+      }
+    }
+    return [...nulls];
   }
 
   /** The file has a value in the place of a stored JSON object. That may only be a new secret for the whole object. */

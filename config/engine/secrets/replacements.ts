@@ -95,7 +95,7 @@ export function* secretsInInvalidJson(change: Change): Iterable<SecretFinding> {
     yield { code: 'secret-in-invalid-json', keys };
 }
 
-function realSecretsOf(policies: readonly PlanPolicy[], key: string, value: string): ValuePart[] {
+export function realSecretsOf(policies: readonly PlanPolicy[], key: string, value: string): ValuePart[] {
   return [...secretsOf(policies, key, value)].filter(({ text }) => !isStandIn(text));
 }
 

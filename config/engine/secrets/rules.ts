@@ -13,6 +13,7 @@ import { isSensitive, sensitivePoliciesOf } from '../../document/sensitive.ts';
 import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/token.ts';
 import { kindOfChange, verdictOf } from '../findings/verdicts.ts';
 import type { Change, Draft, Goal, PlanPolicy, SkipReason, Target, Version } from '../planning/goals.ts';
+import type { Inheritance } from '../planning/inheritance.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
 import { missedKeys } from '../planning/pattern-rules.ts';
 import type { PlanFinding } from '../planning/warnings.ts';
@@ -36,6 +37,7 @@ import {
   unprotectedSecrets,
 } from '../secrets.ts';
 import { exposedSecrets } from './exposure.ts';
+import { alsoInherited, coveredSecrets } from './inherited.ts';
 import { matchItems, type Properties, propertiesOf, propertyListsOf } from './list-items.ts';
 import { blankedSecrets, garbledSecrets, secretsInInvalidJson, unwrappedSecrets } from './replacements.ts';
 import type { SecretFinding } from './warnings.ts';
@@ -45,19 +47,20 @@ type Rule = (change: Change) => Iterable<PlanFinding>;
 /** A rule runs unless the verdict of its code is `off`. Only the first refusal is reported, so causes come first. */
 const RULES: readonly (readonly [PlanFinding['code'], Rule])[] = [
   ['secret-lost', lostSecrets],
-  ['secret-replaced', replacedSecrets],
+  ['secret-replaced', alsoInherited(replacedSecrets)],
   ['secret-empty', emptySecrets],
   ['secret-missing', missingSecrets],
   ['secret-misplaced', misplacedSecrets],
-  ['secret-garbled', garbledSecrets],
-  ['secret-blanked', blankedSecrets],
-  ['secret-in-invalid-json', secretsInInvalidJson],
+  ['secret-garbled', alsoInherited(garbledSecrets)],
+  ['secret-blanked', alsoInherited(blankedSecrets)],
+  ['secret-in-invalid-json', alsoInherited(secretsInInvalidJson)],
   ['secret-exposed', exposedSecrets],
   ['secret-hidden', hiddenSecrets],
+  ['secret-covered', coveredSecrets],
   ['secret-unprotected', unprotectedMoves],
   ['no-recipients', forbiddenSecrets],
   ['near-miss', nearMisses],
-  ['secret-unwrapped', unwrappedSecrets],
+  ['secret-unwrapped', alsoInherited(unwrappedSecrets)],
   ['pattern-misses', missedKeys],
   ['plain-secret', plainSecrets],
   ['plain-source', plainSources],
@@ -68,13 +71,13 @@ const RULES: readonly (readonly [PlanFinding['code'], Rule])[] = [
   ['unrotated-ciphertext', incompleteRotation],
 ];
 
-export function applyRules(target: Target, goal: Goal, draft: Draft): PlanFinding[] {
+export function applyRules(target: Target, goal: Goal, draft: Draft, inherited: Inheritance): PlanFinding[] {
   const { policies, entries: stored, base, canonicalKey } = target;
   const keyOf = canonicalKey ?? ((key: string) => key);
   const writes = canonicalKey
     ? draft.writes.map(write => ({ ...write, key: keyOf(write.key) }))
     : draft.writes;
-  const change = { goal, policies, stored, writes, draft, keyOf, base };
+  const change = { goal, policies, stored, inherited, writes, draft, keyOf, base };
   return RULES.flatMap(([code, rule]) =>
     verdictOf(code, kindOfChange(goal)) === 'off' ? [] : [...rule(change)],
   );

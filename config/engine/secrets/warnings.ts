@@ -6,6 +6,7 @@ import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 type Facts =
   | { readonly code: 'secret-kept' }
   | { readonly code: 'secret-hidden'; readonly hiddenBy: string }
+  | { readonly code: 'secret-covered' }
   | { readonly code: 'secret-unmatched' }
   | { readonly code: 'secret-orphaned' }
   | { readonly code: 'secret-blanked' }
@@ -55,6 +56,8 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
     `the stored ${keys.length === 1 ? 'secret stays' : 'secrets stay'} in ${keys.map(quoteKey).join(', ')}`,
   'secret-hidden': ({ keys, hiddenBy }) =>
     `the value of ${quoteKey(hiddenBy)} would take the place of the section that has the ${listSecrets(keys)}; if that is intended, first delete the stored section with raftline remove`,
+  'secret-covered': ({ keys }) =>
+    `a value of the file would replace the list or section that has the inherited ${listSecrets(keys)}; put the secret itself in the file, or leave that value out. If you mean it, use raftline set --yes`,
   'secret-unmatched': ({ keys }) =>
     `this drops the ${listSecrets(keys)}, because no list item in the file matches the item that was stored there one to one; unless you have removed that item, import its secret again, and give each item a unique "name"`,
   'secret-orphaned': ({ keys }) =>

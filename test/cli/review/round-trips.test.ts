@@ -55,5 +55,20 @@ slow.describe(
         set: await roundTripsOf('set', '/shop/production/db/pool', '3'),
       }).to.deep.equal({ apply: 7, set: 3 });
     });
+
+    it('set takes 3 in an applied layer with a base, and one more for each further base', async () => {
+      const layers = `
+  /shop/common/: { file: a.yaml }
+  /shop/production/: { file: b.yaml, base: /shop/common/ }
+  /shop/canary/: { file: b.yaml, base: /shop/production/ }`;
+      fileWith(1);
+      cluster.write('b.yaml', 'workers: 2');
+      await cluster.run('apply', '--file', cluster.write('raftline.yaml', `layers:${layers}`));
+      expect({
+        ownKey: await roundTripsOf('set', '/shop/production/workers', '3'),
+        override: await roundTripsOf('set', '/shop/production/db/pool', '3'),
+        overTwoBases: await roundTripsOf('set', '/shop/canary/db/host', 'other'),
+      }).to.deep.equal({ ownKey: 3, override: 3, overTwoBases: 4 });
+    });
   }),
 );
