@@ -464,7 +464,8 @@ export class Client implements StoreMethods {
   /**
    * Plans to restore a prefix or a key as it was at a revision or time, and to remove the keys created since. Keys with
    * a lease and excluded keys are left alone. Rejects with COMPACTED unless all other keys are known at that point, and
-   * with TOO_LARGE if the differences do not fit in one revision.
+   * with TOO_LARGE if the differences do not fit in one revision. Rejects with BAD_REQUEST if it would undo a revision
+   * in a layer but not in its base, unless the prefix begins with `only:`.
    *
    *     const plan = await client.planRollback('/production/', 41);
    *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });

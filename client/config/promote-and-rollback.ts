@@ -12,8 +12,10 @@ import { type KeyState, readPastState, readState } from '../keys/key-state.ts';
 import { type SelectionOptions, selectScopes } from '../keys/name-neighbours.ts';
 import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
+import { parseOnly } from '../views/layer-names.ts';
 import { changePlanOf, type PlanWithFindings, type ReviewablePlan } from './change-plan.ts';
 import { judge } from './review.ts';
+import { findSplitDeployment } from './split-deployment.ts';
 import { findSplitRevision } from './split-revision.ts';
 import { contextOfClient, identityFrom, targetOf } from './target.ts';
 
@@ -65,12 +67,16 @@ export async function withWarnings(
   return plan;
 }
 
+/** A layer goes back without its bases if its name begins with `only:`, or `isAlone` says that it did. */
 export async function planRollback(
   client: object,
-  keys: KeySelection,
+  name: KeySelection,
   when: number | Date,
   settings: PlanOptions = {},
+  isAlone = false,
 ): Promise<PlanWithFindings> {
+  const only = typeof name === 'string' && !isAlone ? parseOnly(name) : undefined;
+  const keys = only?.prefix ?? name;
   const context = contextOfClient(client);
   if (typeof when !== 'number' && !(when instanceof Date))
     throw localError('BAD_REQUEST', 'a rollback needs a revision or a Date', { op: 'range' });
@@ -83,6 +89,14 @@ export async function planRollback(
   const source = { kind: 'rollback', entries, skippedPaths, outerOutlines, removes: () => true } as const;
   const planned = await planCopy(context, target, source, exclusion, settings);
   judge('rollback', await findSplitRevision(context, past, planned.plan, options));
+  if (isAlone || only?.isAlone) return planned;
+  const rollback = {
+    present: target,
+    pastRev: past.rev,
+    plan: planned.plan,
+    identity: identityFrom(context, settings),
+  };
+  judge('rollback', await findSplitDeployment(context, rollback, options));
   return planned;
 }
 

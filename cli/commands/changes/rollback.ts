@@ -1,6 +1,7 @@
 import { ClientError } from '../../../client/client.ts';
 import type { PlanWithFindings } from '../../../client/config/change-plan.ts';
 import { planRollback } from '../../../client/config/promote-and-rollback.ts';
+import { parseOnly } from '../../../client/views/layer-names.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { describePast, PAST_FLAGS, resolvePast } from '../../options/past.ts';
 import { clientCommand, reportNoResult } from '../../program/command-context.ts';
@@ -16,11 +17,14 @@ export const rollback = clientCommand({
   hasSession: true,
   about: 'restores a prefix or a key as it was earlier',
   usage:
-    'rollback PREFIX (--rev REV | --at TIME) [--exclude PATTERN] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
+    'rollback [only:]PREFIX (--rev REV | --at TIME) [--exclude PATTERN] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
   details: `Restores the values, and removes the keys that were created since. The rollback is a new revision, so it can be undone in the
 same way. If the history no longer has a key at that point, nothing is written and the exit status is 1. A policy with
 --keep-versions retains that history longer. To select a version by time, use the exact time that "changes" shows at a
 terminal or with --json.
+
+The rollback of a layer stops if a revision that it undoes also changed a value that the layer would inherit, and that value
+still differs. It then names the rollback that undoes both. With only:PREFIX, the layer goes back alone.
 
 ${PLAN_HELP}
 
@@ -31,12 +35,14 @@ ${PLAN_HELP}
   arity: [1, 1],
   async perform(invocation, context): Promise<number> {
     const { client } = context;
-    const when = await resolvePast('rollback', invocation, client, invocation.args[0] ?? '');
+    const { prefix, isAlone } = parseOnly(invocation.args[0] ?? '');
+    const when = await resolvePast('rollback', invocation, client, prefix);
     if (when === undefined) throw new UsageError('rollback: missing option --rev REV or --at TIME');
-    const [keys = ''] = await selectKeys('rollback', client, invocation.args, when);
+    const [keys = ''] = await selectKeys('rollback', client, [prefix], when);
     let planned: PlanWithFindings;
     try {
-      planned = await planRollback(client, keys, when, planOptionsOf('rollback', invocation, context));
+      const options = planOptionsOf('rollback', { ...invocation, args: [prefix] }, context);
+      planned = await planRollback(client, keys, when, options, isAlone);
     } catch (error) {
       const patterns = error instanceof ClientError ? error.failure.exclude : undefined;
       // Do not suggest an `--exclude` that matches every key, since it would leave nothing to roll back.
