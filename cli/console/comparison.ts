@@ -1,6 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { compareStates } from '../../client/keys/diff.ts';
 import { loadStateAt } from '../../client/tooling/read/states.ts';
+import { isBaseKey } from '../../config/document/base.ts';
 import { keyPrefix } from '../options/prefix.ts';
 import { describeOutlines, unchanged } from '../review/outline-diff.ts';
 import type { Comparison, Diff, Sides } from './api.ts';
@@ -14,7 +15,9 @@ export async function compare(client: Client, request: Sides): Promise<Compariso
   const [from, to] = [keyPrefix(request.from), keyPrefix(request.to)];
   const before = await loadStateAt(client, from, from, request.fromRev);
   const after = await loadStateAt(client, to, to, request.toRev);
-  const { differences, leased } = compareStates(before, after);
+  const { leased, ...diff } = compareStates(before, after);
+  // A promotion leaves the base of its target alone, so that difference would never go away.
+  const differences = diff.differences.filter(({ path }) => from === to || !isBaseKey(path));
   const sides = { from, fromRev: before.rev, to, toRev: after.rev };
   const isMasked = await maskingOf(client, sides);
   const listedDiff = listedDiffs();

@@ -1,4 +1,5 @@
 import { ClientError } from '../../client/errors.ts';
+import { isBaseKey, parseBase } from '../../config/document/base.ts';
 import { OutlineChange, type TextChange } from '../../config/document/outline-changes.ts';
 
 interface ValueSource {
@@ -24,7 +25,7 @@ export async function describeOutlines(
 ): Promise<Map<string, string[]>> {
   const outlines = [...changes].flatMap(([key, change]) => {
     const outline = OutlineChange.of(key, change);
-    return outline === undefined || isMasked(key, change) ? [] : { key, outline };
+    return outline === undefined || isMasked(key, change) ? [] : { key, change, outline };
   });
   const texts = new Map(changes);
   const unlisted = outlines.flatMap(({ outline }) => outline.memberKeys).filter(key => !changes.has(key));
@@ -43,9 +44,16 @@ export async function describeOutlines(
   };
   const isOnlyOutlines = outlines.length === changes.size;
   return new Map(
-    outlines.map(({ key, outline }) => {
-      const lines = outline.describe(visibleTexts);
+    outlines.map(({ key, change, outline }) => {
+      const lines = isBaseKey(key) ? describeBase(change) : outline.describe(visibleTexts);
       return [key, lines.length === 0 && isOnlyOutlines ? ['(no member changes its type)'] : lines];
     }),
   );
+}
+
+/** The key that names a layer's base has the form of an outline, but lists no member. Its path is shown as it is stored. */
+function describeBase({ before, after }: TextChange): string[] {
+  const [from, to] = [parseBase('', before), parseBase('', after)];
+  if (from === to) return [];
+  return [from === undefined ? `(base): ${to}` : `(base): ${from} → ${to ?? '(removed)'}`];
 }

@@ -3,6 +3,7 @@ import type { KeyChange, PolicyTexts } from '../../../cli/console/api.ts';
 import { createBackend } from '../../../cli/console/backend.ts';
 import { policyTextsOf } from '../../../cli/console/policy-texts.ts';
 import type { Client } from '../../../client/client.ts';
+import { baseKeyOf, formatBase } from '../../../config/document/base.ts';
 import { KEPT_VALUE } from '../../../config/document/sensitive.ts';
 import { backUpAndRestore, clientAs, logIn, startWithLegacySchema } from '../../shared/features.ts';
 import { long, slow } from '../../shared/long.ts';
@@ -76,6 +77,28 @@ describe(
     });
 
     describe('comparison', () => {
+      slow.it(
+        "a layer's base is shown where it has changed, but is no difference between two layers",
+        async () => {
+          const layer = '/layers/production/';
+          const setBase = async (base?: string) =>
+            (await admin.set(baseKeyOf(layer), formatBase(layer, base))).rev;
+          await setAll('/layers/', { 'production/size': '1', 'staging/size': '1' });
+          const rev = await setBase('/layers/common/');
+          expect((await compare('/layers/staging/', layer)).changes).to.deep.equal([]);
+          await setBase('/layers/shared/');
+          const { changes } = await compare(layer, layer, rev);
+          expect(changes.map(({ members }) => members)).to.deep.equal([['(base): ../common/ → ../shared/']]);
+          await setBase();
+          const { entries } = await call('history', { path: layer, isPrefix: true, limit: 3 });
+          expect(entries.flatMap(({ members }) => members)).to.deep.equal([
+            '(base): ../shared/ → (removed)',
+            '(base): ../common/ → ../shared/',
+            '(base): ../common/',
+          ]);
+        },
+      );
+
       it('two prefixes are compared without leased keys and longer names, and binary values by their bytes', async () => {
         await setAll('/cmp/', { same: '1', size: '20', old: 'x', logo: BINARY });
         await setAll('/cmp2/', { same: '1', size: '50', ключ: 'я', logo: BINARY.replace('AB', 'AC') });
