@@ -155,6 +155,28 @@ export function mergeOrders(lower: readonly string[], upper: readonly string[]):
   return merged.concat(upper.slice(next));
 }
 
+/**
+ * The order in which a reader sees `upper` over `lower`. It is that of `mergeOrders`, except that no name passes one that
+ * only `lower` has. The first rule that matches often wins, and an override must not disable a rule that it does not name.
+ */
+export function overrideOrder(lower: readonly string[], upper: readonly string[]): string[] {
+  const inUpper = new Set(upper);
+  // A name that only `lower` has is a run of its own, and the shared names between two of those are one run.
+  const runByName = new Map<string, number>();
+  let run = 0;
+  for (const name of lower) {
+    runByName.set(name, inUpper.has(name) ? run : run + 1);
+    if (!inUpper.has(name)) run += 2;
+  }
+  // A new name joins the run of the next one that both have.
+  for (const name of upper.toReversed()) {
+    run = runByName.get(name) ?? run;
+    runByName.set(name, run);
+  }
+  const runOf = (name: string) => runByName.get(name) as number;
+  return [...lower.filter(name => !inUpper.has(name)), ...upper].sort((a, b) => runOf(a) - runOf(b));
+}
+
 /** A lookup that reads and parses each outline once. */
 export function outlinesIn(textOf: (key: string) => string | null | undefined): OutlineLookup {
   const parsed = new Map<string, Outline | undefined>();

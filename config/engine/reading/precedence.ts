@@ -7,7 +7,7 @@
 import { byCodePoint } from '../../../src/wire/key-order.ts';
 import type { DocumentNode } from '../../document/document.ts';
 import { isJsonObject } from '../../document/json-members.ts';
-import { mergeOrders } from '../../document/outline.ts';
+import { overrideOrder } from '../../document/outline.ts';
 import { rootKeyOf } from '../../document/paths.ts';
 import type { TypedLayer } from './typed-layer.ts';
 
@@ -125,7 +125,7 @@ export class Place {
       const { members, outline } = subtreeOf(site);
       if (members === undefined) continue;
       const recorded = layer.orderOf(directory).filter(name => members.has(name));
-      if (recorded.some(name => sitesByName.has(name))) order = mergeOrders(order, recorded);
+      if (recorded.some(name => sitesByName.has(name))) order = overrideOrder(order, recorded);
       else for (const name of recorded) order.push(name);
       for (const name of recorded) if (!sitesByName.has(name)) sitesByName.set(name, []);
       const names = [...members.keys()];

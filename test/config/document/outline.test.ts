@@ -3,6 +3,7 @@ import {
   formatOutline,
   mergeOrders,
   type Outline,
+  overrideOrder,
   parseOutline,
   recordedOrderOf,
 } from '../../../config/document/outline.ts';
@@ -27,5 +28,16 @@ describe('the order in an outline', () => {
   ] as const)
     it(`of an upper layer ${rule}`, () => {
       expect(mergeOrders([...lower], [...upper]).join('')).to.equal(merged);
+    });
+
+  for (const [rule, lower, upper, merged] of [
+    ['puts a new name before the next common one', 'abz', 'xz', 'abxz'],
+    ['puts a new name last if no common one follows', 'abz', 'ax', 'abzx'],
+    ['moves no name past one that it lacks', 'abc', 'ca', 'abc'],
+    ['reorders the names between those that it lacks', 'abMcd', 'dxbca', 'xbaMdc'],
+    ['decides the order if it has all names', 'abc', 'cxab', 'cxab'],
+  ] as const)
+    it(`of an override ${rule}`, () => {
+      expect(overrideOrder([...lower], [...upper]).join('')).to.equal(merged);
     });
 });
