@@ -23,7 +23,7 @@ export function flagProvider(client, layers, options = {}) {
   const { onInvalid = ({ message }) => process.emitWarning(message, 'RaftlineWarning') } = options;
   const settings = client.settings(layers, { flags: {} }, options);
   const names = [layers].flat();
-  const prefixes = names.map(name => name.replace(/^optional:/, '').replace(/[^/]$/, '$&/'));
+  const prefixes = names.map(name => name.replace(/^(optional:|only:)+/, '').replace(/[^/]$/, '$&/'));
   const core = new FlagdCore();
   const events = new OpenFeatureEventEmitter();
   /** By the name of the flag: its last good definition, and what is wrong with its present one. */
@@ -42,7 +42,8 @@ export function flagProvider(client, layers, options = {}) {
     const sources = Object.entries(settings.$sources).flatMap(([path, prefix]) =>
       path === 'flags' || `${path}/`.startsWith(`flags/${name}/`) ? prefix : [],
     );
-    const key = `${prefixes.findLast(prefix => sources.includes(prefix)) ?? prefixes.at(-1)}flags/${name}`;
+    const layer = prefixes.findLast(prefix => sources.includes(prefix)) ?? sources.at(-1) ?? prefixes.at(-1);
+    const key = `${layer}flags/${name}`;
     const usesDefault = !definitions.has(name);
     const consequence = usesDefault ? 'uses an earlier layer or its default' : 'keeps its last value';
     const message = `${JSON.stringify(key)} is not valid (${fault}): the flag ${consequence}`;

@@ -18,14 +18,18 @@ export function hasIdentityVariable(): boolean {
   return Boolean(process.env[VARIABLE]);
 }
 
+export function identityFilesOf({ flags }: Invocation<typeof IDENTITY_FLAG>): readonly string[] {
+  const file = process.env[VARIABLE];
+  return flags.identity ?? (file ? [file] : []);
+}
+
 /** The identity is the text of the files. Each may be a pipe, and so can be read only once. */
-export function identityOptionOf({ flags }: Invocation<typeof IDENTITY_FLAG>): {
+export function identityOptionOf(invocation: Invocation<typeof IDENTITY_FLAG>): {
   readonly identity?: string;
 } {
-  if (flags.identity !== undefined)
-    return { identity: flags.identity.map(file => readIdentity('--identity', file)).join('\n') };
-  const file = process.env[VARIABLE];
-  return file ? { identity: readIdentity(VARIABLE, file) } : {};
+  const source = invocation.flags.identity === undefined ? VARIABLE : '--identity';
+  const texts = identityFilesOf(invocation).map(file => readIdentity(source, file));
+  return texts.length === 0 ? {} : { identity: texts.join('\n') };
 }
 
 function readIdentity(source: string, file: string): string {

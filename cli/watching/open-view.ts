@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { openView } from '../../client/tooling/read/reader.ts';
 import type { View, ViewOptions } from '../../client/views/view.ts';
-import { IDENTITY_FLAG, identityOptionOf } from '../options/identity.ts';
+import { IDENTITY_FLAG, identityFilesOf, identityOptionOf } from '../options/identity.ts';
 import { type Flag, type Invocation, UsageError } from '../program/command-spec.ts';
 import { printError } from '../program/output.ts';
 
@@ -29,6 +29,7 @@ export function openCommandView(
     subject,
     cacheFile,
     ...identityOptionOf(invocation),
+    identityFiles: identityFilesOf(invocation),
     ...reader,
     isLive: flags.watch === true,
     onWarning: message => printError(`${commandName}: ${message}`),

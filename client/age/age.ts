@@ -41,6 +41,17 @@ export async function decryptText(
   }
 }
 
+/** False if the key is mistyped or incomplete. */
+export async function isSecretKey(text: string): Promise<boolean> {
+  const { Decrypter } = await loadAge();
+  try {
+    new Decrypter().addIdentity(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 export async function generateKeyPair(): Promise<{ readonly secretKey: string; readonly recipient: string }> {
   const { generateX25519Identity, identityToRecipient } = await loadAge();
   const secretKey = await generateX25519Identity();

@@ -1,3 +1,5 @@
+import { statSync } from 'node:fs';
+import { resolve } from 'node:path';
 import {
   type EncryptionPolicy,
   encryptedParts,
@@ -14,7 +16,7 @@ import { decodeTextFile } from '../../src/files/text-file.ts';
 import { isObject, parseJson } from '../../src/wire/json.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { type ClientError, hasCode, localError } from '../errors.ts';
-import { decryptText } from './age.ts';
+import { decryptText, isSecretKey } from './age.ts';
 
 const SECRET_KEY_START = 'AGE-SECRET-KEY-';
 
@@ -23,22 +25,32 @@ const NESTED_FIELDS = ['entries', 'events', 'results'];
 
 /** The secret keys of an age identity file. It decrypts a value by its form, since a cache file has no policies. */
 export class Identity {
-  readonly #secretKeys: readonly string[];
+  readonly #secretKeys: string[];
+  readonly #files: readonly string[];
 
-  /** `source` is the path of the file, or its text. */
-  constructor(source: string) {
+  /** `source` is the path of the file, or its text. `files` are where that text has come from. */
+  constructor(source: string, files: readonly string[] = []) {
     if (typeof source !== 'string' || source === '')
       throw identityError('the identity must be the path or the text of an age identity file');
     const isText = source.toUpperCase().includes(SECRET_KEY_START);
-    this.#secretKeys = (isText ? source : readIdentityFile(source))
-      .split('\n')
-      .map(line => line.trim())
-      .filter(line => line.startsWith(SECRET_KEY_START));
+    this.#secretKeys = secretKeysIn(isText ? source : readIdentityFile(source));
+    this.#files = (isText ? files : [source]).map(file => resolve(file));
     if (this.#secretKeys.length > 0) return;
     const name = isText ? 'the identity' : excerpt(source);
     throw identityError(
       `${name} has no line that starts with ${SECRET_KEY_START}; create an identity with raftline secrets keygen`,
     );
+  }
+
+  /** It only grows, so it tells whether another attempt to decrypt a value can help. */
+  get keyCount(): number {
+    return this.#secretKeys.length;
+  }
+
+  /** Adds the keys that its files have gained. A file may be half written, so no key is dropped, and none is trusted. */
+  async reload(): Promise<void> {
+    for (const key of this.#files.flatMap(rereadSecretKeys))
+      if ((await isSecretKey(key)) && !this.#secretKeys.includes(key)) this.#secretKeys.push(key);
   }
 
   /**
@@ -137,11 +149,13 @@ export class Identity {
   }
 }
 
-export type Decrypter = Pick<Identity, 'decrypt'>;
+export type Decrypter = Pick<Identity, 'decrypt' | 'keyCount' | 'reload'>;
 
 /** Fails like a wrong identity, for a reader that must not take ciphertext for a value. */
 export function missingIdentity(audience: Audience): Decrypter {
   return {
+    keyCount: 0,
+    async reload() {},
     async decrypt(key, value, isUsed = () => true) {
       const part = armouredParts(key, value).find(({ text }) => isUsed(text));
       if (part !== undefined) throw missingIdentityError(key, audience, part);
@@ -166,6 +180,22 @@ function isWhole(parts: readonly ValuePart[]): boolean {
 
 function isDecryptionError(error: unknown): boolean {
   return hasCode(error, 'BAD_REQUEST') && error.op === 'decrypt';
+}
+
+function secretKeysIn(text: string): string[] {
+  return text
+    .split('\n')
+    .map(line => line.trim())
+    .filter(line => line.startsWith(SECRET_KEY_START));
+}
+
+/** A pipe can be read only once, and opening it again could block. A file that is being replaced has no keys for now. */
+function rereadSecretKeys(path: string): string[] {
+  try {
+    return statSync(path).isFile() ? secretKeysIn(readIdentityFile(path)) : [];
+  } catch {
+    return [];
+  }
 }
 
 function readIdentityFile(path: string): string {

@@ -1,4 +1,7 @@
-/* The names of the layers of `settings`, `env` and `render`: a prefix, or `optional:` and a prefix, as in Spring. */
+/*
+ * The names of the layers of `settings`, `env` and `render`. A name is a prefix, after `optional:` if the layer may be
+ * empty, as in Spring, and after `only:` if it is read without its bases.
+ */
 
 export const OPTIONAL_MARK = 'optional:';
 export const ONLY_MARK = 'only:';
@@ -6,24 +9,43 @@ export const ONLY_MARK = 'only:';
 export interface Layers {
   /** Lowest first. */
   readonly prefixes: readonly string[];
-  /** Those without the mark. */
+  /** Those without `optional:`. */
   readonly required: readonly string[];
+  /** Those with `only:`. */
+  readonly alone: readonly string[];
+}
+
+interface LayerName {
+  readonly prefix: string;
+  readonly isOptional: boolean;
+  readonly isAlone: boolean;
 }
 
 /** `complete` adds the separator that a prefix may lack. */
 export function parseLayers(names: readonly string[], complete: (prefix: string) => string): Layers {
+  const layers = names.map(parseName);
+  const prefixesOf = (some: readonly LayerName[]) => some.map(({ prefix }) => complete(prefix));
   return {
-    prefixes: names.map(name => complete(prefixOfLayer(name))),
-    required: names.filter(name => !name.startsWith(OPTIONAL_MARK)).map(complete),
+    prefixes: prefixesOf(layers),
+    required: prefixesOf(layers.filter(({ isOptional }) => !isOptional)),
+    alone: prefixesOf(layers.filter(({ isAlone }) => isAlone)),
   };
 }
 
 export function prefixOfLayer(name: string): string {
-  return name.startsWith(OPTIONAL_MARK) ? name.slice(OPTIONAL_MARK.length) : name;
+  return parseName(name).prefix;
 }
 
 /** Splits `only:PREFIX`, which names a layer without its bases. */
 export function parseOnly(name: string): { readonly prefix: string; readonly isAlone: boolean } {
   const isAlone = name.startsWith(ONLY_MARK);
   return { prefix: isAlone ? name.slice(ONLY_MARK.length) : name, isAlone };
+}
+
+/** The two marks may come in either order. */
+function parseName(name: string): LayerName {
+  const outer = parseOnly(name);
+  if (!outer.prefix.startsWith(OPTIONAL_MARK)) return { ...outer, isOptional: false };
+  const { prefix, isAlone } = parseOnly(outer.prefix.slice(OPTIONAL_MARK.length));
+  return { prefix, isOptional: true, isAlone: isAlone || outer.isAlone };
 }

@@ -4,6 +4,7 @@ import type { ClientError } from '../errors.ts';
 import { type CacheFile, hasTargets, type SavedView } from './cache-file.ts';
 import { type EntryLookup, lookupIn, traceLookups } from './entry-lookup.ts';
 import { decryptSaved } from './view-decryption.ts';
+import type { ViewLayers } from './view-layers.ts';
 import type { ViewSecrets } from './view-secrets.ts';
 import type { WatchTarget } from './watch.ts';
 
@@ -11,6 +12,7 @@ interface StartParts {
   readonly subject: string;
   readonly file: CacheFile | undefined;
   readonly secrets: ViewSecrets | undefined;
+  readonly layers: ViewLayers | undefined;
   /** Calls the reader of the view, whose lookups show which keys it needs. */
   read(entriesOf: EntryLookup): unknown;
   timesOut(): boolean;
@@ -40,7 +42,7 @@ export class OfflineStart {
 
   handleFailedAttempt(error: ClientError): void {
     if (this.#isOver) return;
-    const { file, secrets, timesOut, onFailure } = this.#parts;
+    const { file, secrets, layers, timesOut, onFailure } = this.#parts;
     // The cache file is for outages, and an exceeded quota or rate limit is not one.
     const saved = error.code === 'LIMIT_REACHED' ? undefined : file?.load();
     const start = () => {
@@ -50,7 +52,7 @@ export class OfflineStart {
     };
     if (saved === undefined || secrets === undefined) start();
     else
-      decryptSaved(secrets, saved)
+      decryptSaved(secrets, saved, layers)
         .then(start)
         .catch(failure => this.#isOver || onFailure(failure));
   }

@@ -74,6 +74,17 @@ export class SettingReader {
     return this.#accepted === undefined ? this.#defaultValue : this.#accepted.value;
   }
 
+  /** The last valid value stays with its layer when a base comes or goes. `indexOf` gives -1 for a layer that has gone. */
+  renumberLayers(indexOf: (before: number) => number): void {
+    if (this.#accepted === undefined) return;
+    const { layer, sources } = this.#accepted;
+    this.#accepted = {
+      ...this.#accepted,
+      layer: indexOf(layer),
+      sources: sources.map(([path, source]) => [path, { ...source, layer: indexOf(source.layer) }]),
+    };
+  }
+
   /** The ciphertexts that `read` would use. */
   findSecrets(reading: Reading): Secret[] {
     const pass = new Pass(reading, this.#name, this.#defaultValue, new Map());

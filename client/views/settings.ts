@@ -50,8 +50,8 @@ export interface SettingsOptions<Values> extends CacheOptions {
 export type Settings<Values> = Readonly<Values> & {
   /**
    * Resolves once the settings are loaded, from the cluster or from the `cacheFile`. Until then they have their defaults.
-   * Rejects with KEY_NOT_FOUND if a layer is missing, or a `required` setting has no valid value. The updates then
-   * continue until `$close`.
+   * Rejects with KEY_NOT_FOUND if a layer is missing, a base is unclear, or a `required` setting has no valid value. The
+   * updates then continue until `$close`.
    */
   readonly $ready: Promise<void>;
   /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
@@ -85,8 +85,7 @@ export function settings<Values extends object>(
   const { validate = {}, required = [], onInvalid = ({ message }) => warn(message), cacheFile } = options;
   for (const [name, value] of Object.entries(defaults)) checkDefault(name, value);
   const requiredNames = checkRequired(required, defaults);
-  const layers = layersOf(prefixes);
-  const directories = layers.prefixes;
+  const named = layersOf(prefixes);
   const validators = validate as Readonly<Record<string, Validator<unknown> | undefined>>;
   const listeners = new Set<(changes: readonly SettingChange<Values>[]) => void>();
   const current: Record<string, unknown> = {};
@@ -96,38 +95,36 @@ export function settings<Values extends object>(
 
   const readers = new Map<string, SettingReader>();
   for (const [name, value] of Object.entries(defaults)) {
-    const requiredIn = requiredNames.has(name) ? directories : undefined;
+    const requiredIn = requiredNames.has(name) ? named.prefixes : undefined;
     readers.set(name, new SettingReader(name, value, getOwn(validators, name), requiredIn));
   }
 
   /** The settings that are missing or have problems, so that an update need not visit the others. */
   const faultyReaders = new Map([...readers].filter(([, { isMissing }]) => isMissing));
 
-  const readLayers = (entriesOf: (prefix: string, index: number) => Layer['entries'] | undefined): Reading =>
+  const readLayers = (some: readonly Layer[]): Reading =>
     read(
-      directories.map((prefix, index) => ({
-        prefix,
-        entries: entriesOf(prefix, index) ?? new Map(),
-        isSecret: (key: string) => view.isDecrypted(prefix, key),
-      })),
+      some.map(layer => ({ ...layer, isSecret: (key: string) => view.isDecrypted(layer.prefix, key) })),
       READERS.settings,
     );
   const view = new View(context, {
-    subject: directories.map(name => excerpt(name)).join(', '),
-    layers,
+    subject: named.prefixes.map(name => excerpt(name)).join(', '),
+    layers: named,
     hasDefaults: true,
     cacheFile,
-    mayRead: key => readersOf([key]).size > 0,
-    findSecrets(entriesOf, keys) {
-      const reading = readLayers(entriesOf);
-      return [...readersOf(keys).values()].flatMap(reader => reader.findSecrets(reading));
+    mayRead: path => readersAt([path]).size > 0,
+    findSecrets(stored, keys) {
+      const reading = readLayers(stored);
+      return [...readersOf(keys, stored).values()].flatMap(reader => reader.findSecrets(reading));
     },
-    findInvalidKeys(entriesOf) {
-      const reading = readLayers(prefix => entriesOf({ prefix }));
+    findInvalidKeys(saved) {
+      const reading = readLayers(saved);
       return [...readers.values()].flatMap(reader => reader.findInvalidKeys(reading));
     },
   });
-  const { ready, entries } = view.follow(directories);
+  const ready = view.followLayers();
+  /** The layers that the settings were last read from, with their bases. */
+  let layers = view.layers;
   // Nobody may be awaiting `$ready`, and the defaults look like any other values.
   ready.catch(error => {
     if (hasCode(error, 'KEY_NOT_FOUND')) warn(`the settings have their defaults, because ${error.message}`);
@@ -140,11 +137,18 @@ export function settings<Values extends object>(
       namesByPath.set(path, [...(namesByPath.get(path) ?? []), name]);
 
   /** The settings that these keys may affect. */
-  function readersOf(keys: readonly string[]): ReadonlyMap<string, SettingReader> {
-    // The key `a/b` has the paths `a` and `a/b`.
-    const paths = directories.flatMap(prefix =>
-      keys.flatMap(key => (key.startsWith(prefix) ? parentsOf(`${key.slice(prefix.length)}/`) : [])),
+  function readersOf(keys: readonly string[], some: readonly Layer[]): ReadonlyMap<string, SettingReader> {
+    return readersAt(
+      some.flatMap(({ prefix }) =>
+        keys.flatMap(key => (key.startsWith(prefix) ? key.slice(prefix.length) : [])),
+      ),
     );
+  }
+
+  /** The same for keys without the prefix of their layer. */
+  function readersAt(keyPaths: readonly string[]): ReadonlyMap<string, SettingReader> {
+    // The key `a/b` has the paths `a` and `a/b`.
+    const paths = keyPaths.flatMap(path => parentsOf(`${path}/`));
     if (paths.some(mayAffectAnyMember)) return readers;
     const names = [...new Set(paths)].flatMap(path => namesByPath.get(path) ?? []);
     return new Map(names.map(name => [name, readers.get(name) as SettingReader]));
@@ -153,29 +157,43 @@ export function settings<Values extends object>(
   /** The required layers that have just lost their last value, and with it that of one of these settings. */
   function findVanishedLayers(changes: readonly CacheChange[], names: readonly string[]): string[] {
     const removed = changes.filter(({ entry, before }) => entry === undefined && before?.lease === undefined);
-    return directories.filter((prefix, index) => {
-      if (!layers.required.includes(prefix)) return false;
-      const affected = readersOf(removed.map(({ key }) => key).filter(key => key.startsWith(prefix)));
-      return names.some(name => affected.has(name)) && !hasLastingKey(entries[index]?.values() ?? []);
+    const removedKeys = removed.map(({ key }) => key);
+    const isOptional = (prefix: string) =>
+      named.prefixes.includes(prefix) && !named.required.includes(prefix);
+    return layers.flatMap(layer => {
+      if (isOptional(layer.prefix)) return [];
+      const affected = readersOf(removedKeys, [layer]);
+      return names.some(name => affected.has(name)) && !hasLastingKey(layer.entries.values())
+        ? layer.prefix
+        : [];
     });
   }
 
-  /** These are not among the invalid keys of the cache file, since the view saves their last readable values. */
+  /** A base may have come or gone. Its key has changed then, which affects every setting. */
+  function updateLayers(): void {
+    const before = layers.map(({ prefix }) => prefix);
+    layers = view.layers;
+    const after = layers.map(({ prefix }) => prefix);
+    if (isDeepStrictEqual(before, after)) return;
+    for (const reader of readers.values())
+      reader.renumberLayers(index => after.indexOf(before[index] as string));
+  }
+
+  /** These are not among the invalid keys of the cache file, since the view saves no revision that has them. */
   const undecryptedProblems = () =>
-    directories.flatMap((prefix, layer) =>
-      [...view.ignoredKeysOf(prefix)].flatMap(([key, { message }]) =>
-        Array.from(readersOf([key]).values(), reader =>
-          reader.problemAt({ layer, key, path: key.slice(prefix.length) }, message),
-        ),
+    view.unreadableSecrets.flatMap(({ key, path, error }) =>
+      Array.from(readersAt([path]).values(), reader =>
+        reader.problemAt({ layer: layers.length - 1, key, path }, error.message),
       ),
     );
   const applyChanges = (changes: readonly CacheChange[]) => {
     const changedKeys = new Set(changes.map(({ key }) => key));
     const changed: { name: string; value: unknown; before: unknown }[] = [];
     const problems: SettingProblem[] = [];
-    const reading = readLayers((_, index) => entries[index]);
+    updateLayers();
+    const reading = readLayers(layers);
     const findings: Finding[] = [];
-    const affected = new Map(readersOf([...changedKeys]));
+    const affected = new Map(readersOf([...changedKeys], layers));
     // A key that has never existed is in no change.
     for (const [name, reader] of faultyReaders) if (reader.isMissing) affected.set(name, reader);
     for (const [name, reader] of affected) {

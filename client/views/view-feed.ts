@@ -38,8 +38,8 @@ export interface FeedOwner {
   onUpdate(feed: Feed): void;
   /** The store is at an earlier revision than the feed had reached. */
   onRewind(): void;
-  /** Whether a feed that has been loaded keeps trying after this denial. */
-  outlastsDenial(denial: ClientError): boolean;
+  /** Whether the feed keeps trying after this denial. */
+  outlastsDenial(feed: Feed, denial: ClientError): boolean;
   /** An attempt has failed. The feed retries until it is stopped. */
   onRetry(error: ClientError): void;
   onFailure(error: Error): void;
@@ -57,8 +57,6 @@ export class Feed {
   readonly entries = new Map<string, Entry>();
   /** The same entries as the cluster stores them, which differ only if the feed decrypts. */
   readonly storedEntries: Map<string, Entry>;
-  /** The keys whose latest value was left out, each with the reason why it cannot be decrypted. */
-  readonly ignoredKeys = new Map<string, Error>();
   /** The published keys whose values have been decrypted. */
   readonly decryptedKeys = new Set<string>();
   isLoaded = false;
@@ -83,8 +81,6 @@ export class Feed {
   #stopController = new AbortController();
   #held: EventsUpdate | undefined;
   #staged: StagedChanges | undefined;
-  /** Becomes part of `ignoredKeys` when the staged changes are published. */
-  readonly #discarded = new Map<string, Error>();
   /** Defined while the feed waits for `resume`. Resolving a promise again is slow in Node.js. */
   #resume: (() => void) | undefined;
   /** Defined while the watch has caught up, and has no request for progress pending. */
@@ -102,6 +98,11 @@ export class Feed {
 
   get isRead(): boolean {
     return this.rev !== UNREAD_REV;
+  }
+
+  /** Whether the user has logged in, but lacks the permission for this target. */
+  get isForbidden(): boolean {
+    return this.denial?.code === 'DENIED';
   }
 
   get heldRev(): number | undefined {
@@ -142,7 +143,6 @@ export class Feed {
     this.isCurrent = false;
     this.#held = undefined;
     this.#staged = undefined;
-    this.#discarded.clear();
     this.#requestProgress = undefined;
     this.resume();
   }
@@ -161,8 +161,7 @@ export class Feed {
         this.#requestProgress = requestProgress;
         this.#owner.onUpdate(this);
       },
-      // A target that was never allowed would hold up the view for ever, even once its reader no longer wants it.
-      outlastsDenial: denial => this.isLoaded && this.#owner.outlastsDenial(denial),
+      outlastsDenial: denial => this.#owner.outlastsDenial(this, denial),
       onDenial: denial => {
         if (signal.aborted || denial === this.denial) return;
         this.denial = denial;
@@ -242,7 +241,7 @@ export class Feed {
 
   /** The stored entries as they will be once the staged changes are published. */
   get nextEntries(): StoredEntries {
-    const get = (key: string) => this.#nextEntry(key);
+    const get = (key: string) => this.nextEntry(key);
     const keys = () => new Set([...this.storedEntries.keys(), ...(this.#staged?.changes.keys() ?? [])]);
     return { get, values: () => [...keys()].flatMap(key => get(key) ?? []) };
   }
@@ -251,7 +250,7 @@ export class Feed {
     return this.#staged?.unleasedCount ?? this.unleasedCount;
   }
 
-  #nextEntry(key: string): Entry | undefined {
+  nextEntry(key: string): Entry | undefined {
     const staged = this.#staged;
     return staged?.isComplete || staged?.changes.has(key)
       ? staged.changes.get(key)
@@ -260,13 +259,13 @@ export class Feed {
 
   /** The staged entries that have yet to be decrypted. */
   get sealedEntries(): Entry[] {
-    return this.#stagedEntries.filter(entry => this.#secrets?.isSealed(entry));
+    return this.#stagedEntries.filter(entry => this.#secrets?.isSealed(entry, this.target));
   }
 
   /** Those of `nextEntries` that could not be decrypted completely. */
   get unreadableEntries(): Entry[] {
     const isUnreadable = (entry: Entry) => this.#secrets?.errorOf(entry) !== undefined;
-    const known = [...this.#unreadableKeys].flatMap(key => this.#nextEntry(key) ?? []);
+    const known = [...this.#unreadableKeys].flatMap(key => this.nextEntry(key) ?? []);
     return [...new Set([...known.filter(isUnreadable), ...this.#stagedEntries.filter(isUnreadable)])];
   }
 
@@ -274,24 +273,21 @@ export class Feed {
     return [...(this.#staged?.changes.values() ?? [])].filter(entry => entry !== undefined);
   }
 
-  /** Whether this key may be unreadable while the reader does not need it: only if it has been so from the start. */
-  toleratesUnreadable(key: string): boolean {
-    return !this.isLoaded || this.#unreadableKeys.has(key);
+  /** Leaves out one of `nextEntries`. Its key stays as it is. */
+  discard({ key }: Entry): void {
+    this.#stage(key, this.storedEntries.get(key));
   }
 
-  /** Leaves out one of `nextEntries`. Its key stays as it is, unless that entry is the published one. */
-  discard(entry: Entry, error: Error): void {
-    this.#discarded.set(entry.key, error);
-    const published = this.storedEntries.get(entry.key);
-    this.#stage(entry.key, published === entry ? undefined : published);
+  /** Stages one of `nextEntries` again, so that it is decrypted and published anew. */
+  restage(entry: Entry): void {
+    this.#stage(entry.key, entry);
   }
 
   #stage(key: string, entry: Entry | undefined): void {
     this.#staged ??= { changes: new Map(), isComplete: false, unleasedCount: this.unleasedCount };
-    this.#staged.unleasedCount += Number(isUnleased(entry)) - Number(isUnleased(this.#nextEntry(key)));
+    this.#staged.unleasedCount += Number(isUnleased(entry)) - Number(isUnleased(this.nextEntry(key)));
     // A hold may last, so a key that comes and goes meanwhile must leave nothing behind.
-    const isKnown = this.storedEntries.has(key) || this.ignoredKeys.has(key);
-    if (entry === undefined && !isKnown) this.#staged.changes.delete(key);
+    if (entry === undefined && !this.storedEntries.has(key)) this.#staged.changes.delete(key);
     else this.#staged.changes.set(key, entry);
   }
 
@@ -303,10 +299,6 @@ export class Feed {
     this.unleasedCount = unleasedCount;
     this.isLoaded = true;
     if (isComplete) for (const key of this.entries.keys()) if (!changes.has(key)) changes.set(key, undefined);
-    for (const key of this.ignoredKeys.keys())
-      if (isComplete || changes.has(key)) this.ignoredKeys.delete(key);
-    for (const [key, error] of this.#discarded) this.ignoredKeys.set(key, error);
-    this.#discarded.clear();
     const published: CacheChange[] = [];
     for (const [key, stored] of changes) {
       const before = this.entries.get(key);

@@ -2,6 +2,8 @@
  * Decides when a view must not publish what the store has, because a fault is more likely than an intent: a required
  * layer is missing, or the cluster has been replaced by an empty one. Only keys without a lease count. The others come
  * and go with their owners, who also write them again in a new cluster.
+ *
+ * An unclear base (`ViewLayers`) and an unreadable secret (`ViewDecryption`) are further reasons for the same hold.
  */
 import { excerpt } from '../../src/wire/text.ts';
 import { type ClientError, localError } from '../errors.ts';
@@ -41,24 +43,32 @@ export class ViewHold {
       : localError('KEY_NOT_FOUND', this.#reason, { op: 'watch' });
   }
 
-  /** Judges the next entries of the feeds, which must be from one revision. Warns when a hold starts or ends. */
-  update(feeds: readonly Feed[], isOtherCluster: boolean): void {
-    const { subject, hasDefaults } = this.#options;
-    const wasActive = this.isActive;
+  /** Starts, continues or ends the hold. A view that has entries warns of each new reason, and of the end. */
+  update(reason: string | undefined, hasEntries: boolean): void {
+    if (reason === this.#reason) return;
+    this.#reason = reason;
+    if (!hasEntries) return;
+    const { subject } = this.#options;
+    this.#onWarning(
+      reason === undefined
+        ? `${subject} is followed again`
+        : `${subject} keeps its values, because ${reason}`,
+    );
+  }
+
+  /** Judges the next entries of the feeds, which must be from one revision. */
+  findReason(feeds: readonly Feed[], isOtherCluster: boolean, baseProblem?: string): string | undefined {
     const isEmpty = feeds.every(feed => feed.nextUnleasedCount === 0);
     if (isEmpty && isOtherCluster && feeds.some(feed => feed.unleasedCount > 0))
-      this.#reason = 'the cluster has been replaced, and the new one has none of its keys; restore them';
-    else {
-      if (isEmpty && hasDefaults) this.#requiredLayers = [];
-      this.#reason = this.#describeMissingLayers(feeds);
-      // A reader without defaults has its own rule for having no key at all. That test copies the entries, so it is last.
-      if (this.isActive && isEmpty && feeds.every(feed => [...feed.nextEntries.values()].length === 0))
-        this.#reason = undefined;
+      return 'the cluster has been replaced, and the new one has none of its keys; restore them';
+    if (isEmpty && this.#options.hasDefaults) {
+      this.#requiredLayers = [];
+      return undefined;
     }
-    if (this.isActive === wasActive || !feeds.some(({ isLoaded }) => isLoaded)) return;
-    this.#onWarning(
-      this.isActive ? `${subject} keeps its values, because ${this.#reason}` : `${subject} is followed again`,
-    );
+    const missing = this.#describeMissingLayers(feeds);
+    // A reader without defaults has its own rule for having no key at all. That test copies the entries, so it is last.
+    const hasNoKey = () => isEmpty && feeds.every(feed => [...feed.nextEntries.values()].length === 0);
+    return missing === undefined || hasNoKey() ? baseProblem : missing;
   }
 
   #describeMissingLayers(feeds: readonly Feed[]): string | undefined {

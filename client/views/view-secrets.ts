@@ -8,18 +8,16 @@ import type { Layer } from '../../config/engine/read.ts';
 import { mayHoldCiphertext, type Secret, secretsInValue } from '../../config/engine/secrets.ts';
 import type { Decrypter } from '../age/identity.ts';
 import type { Entry } from '../results.ts';
+import { pathIn, type WatchTarget } from './watch.ts';
 
-/** Returns the ciphertexts that a reader would use, of which only those in `keys` matter. It must not throw. */
-export type SecretFinder = (
-  entriesOf: (prefix: string) => Layer['entries'],
-  keys: readonly string[],
-) => Iterable<Secret>;
+/** Returns the ciphertexts of these layers that a reader would use, of which only those in `keys` matter. It must not throw. */
+export type SecretFinder = (layers: readonly Layer[], keys: readonly string[]) => Iterable<Secret>;
 
 export interface SecretUse {
-  /** Default: the reader uses every secret. */
+  /** For a reader of layers. Any other reader uses every secret. */
   readonly findSecrets?: SecretFinder | undefined;
-  /** Other keys are never decrypted. Default: all may be read. */
-  readonly mayRead?: (key: string) => boolean;
+  /** Other keys are never decrypted. `path` is the key without the prefix of its layer. Default: all may be read. */
+  readonly mayRead?: (path: string) => boolean;
 }
 
 /** The entries of one prefix, as the cluster stores them. */
@@ -28,11 +26,24 @@ export interface StoredEntries {
   values(): Iterable<Entry>;
 }
 
+export interface StoredLayer {
+  readonly prefix: string;
+  readonly entries: StoredEntries;
+}
+
+interface Decrypted {
+  readonly entry: Entry;
+  /** The ciphertexts that are left, which in a JSON value may be only some members. */
+  readonly errors?: Map<string, Error>;
+  /** How many secret keys have failed on them. */
+  readonly triedKeyCount?: number;
+}
+
 export class ViewSecrets {
   readonly #identity: Decrypter;
   readonly #use: SecretUse;
-  /** By stored entry. `errors` has the ciphertexts that are left, which in a JSON value may be only some members. */
-  readonly #decrypted = new WeakMap<Entry, { readonly entry: Entry; readonly errors?: Map<string, Error> }>();
+  /** By stored entry. */
+  readonly #decrypted = new WeakMap<Entry, Decrypted>();
 
   constructor(identity: Decrypter, use: SecretUse) {
     this.#identity = identity;
@@ -45,9 +56,9 @@ export class ViewSecrets {
   }
 
   /** Whether a stored entry has yet to be passed to `decrypt`. */
-  isSealed(entry: Entry): boolean {
+  isSealed(entry: Entry, target: WatchTarget): boolean {
     if (!mayHoldCiphertext(entry.value) || this.#decrypted.has(entry)) return false;
-    return this.#use.mayRead?.(entry.key) ?? true;
+    return this.#use.mayRead?.(pathIn(target, entry.key)) ?? true;
   }
 
   /** Why some part of a stored entry could not be decrypted. */
@@ -59,6 +70,7 @@ export class ViewSecrets {
   async decrypt(entry: Entry): Promise<void> {
     const { key } = entry;
     const stored = entry.value ?? '';
+    const triedKeyCount = this.#identity.keyCount;
     try {
       this.#decrypted.set(entry, { entry: { ...entry, value: await this.#identity.decrypt(key, stored) } });
     } catch {
@@ -68,21 +80,21 @@ export class ViewSecrets {
         await alone.catch(error => errors.set(ciphertext, error));
       }
       const value = await this.#identity.decrypt(key, stored, text => !errors.has(text));
-      this.#decrypted.set(entry, { entry: { ...entry, value }, errors });
+      this.#decrypted.set(entry, { entry: { ...entry, value }, errors, triedKeyCount });
     }
   }
 
   /** Those of these unreadable entries that the reader needs, each with the error of a part that it needs. */
-  findFailures(
-    unreadable: readonly Entry[],
-    storedAt: (prefix: string) => StoredEntries | undefined,
-  ): Map<Entry, Error> {
+  findFailures(unreadable: readonly Entry[], storedLayers: () => readonly StoredLayer[]): Map<Entry, Error> {
     const { findSecrets } = this.#use;
     if (unreadable.length === 0 || findSecrets === undefined)
       return new Map(unreadable.map(entry => [entry, this.errorOf(entry) as Error]));
-    const entriesOf = (prefix: string) => this.#revealAll(storedAt(prefix) ?? new Map());
+    const layers = storedLayers().map(({ prefix, entries }) => ({
+      prefix,
+      entries: this.#revealAll(entries),
+    }));
     const keys = unreadable.map(({ key }) => key);
-    const used = new Set(Array.from(findSecrets(entriesOf, keys), ({ key, ciphertext }) => key + ciphertext));
+    const used = new Set(Array.from(findSecrets(layers, keys), ({ key, ciphertext }) => key + ciphertext));
     return new Map(
       unreadable.flatMap(entry =>
         [...(this.#decrypted.get(entry)?.errors ?? [])]
@@ -90,6 +102,17 @@ export class ViewSecrets {
           .map(([, error]) => [entry, error] as const),
       ),
     );
+  }
+
+  /** Reads the files of the identity again. */
+  reloadIdentity(): Promise<void> {
+    return this.#identity.reload();
+  }
+
+  /** Makes an unreadable entry sealed again if the identity has gained a key since. Returns whether it did. */
+  resealForNewKeys(entry: Entry): boolean {
+    const { triedKeyCount = Number.POSITIVE_INFINITY } = this.#decrypted.get(entry) ?? {};
+    return triedKeyCount < this.#identity.keyCount && this.#decrypted.delete(entry);
   }
 
   /** Rejects if one of the secrets cannot be decrypted. */

@@ -6,16 +6,17 @@ import { backoffMs } from '../connection/backoff.ts';
 import { notifyListeners, warn } from '../connection/notifications.ts';
 import { onAbort } from '../connection/signals.ts';
 import type { ClientContext, SyncableView, SyncLimits } from '../context/context.ts';
-import { localError } from '../errors.ts';
+import { type ClientError, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { CacheFile, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
 import { DenialWarning, isPassingDenial } from './denials.ts';
 import { type EntryLookup, lookupIn, traceLookups } from './entry-lookup.ts';
 import { OfflineStart } from './offline-start.ts';
 import { SyncWaiters } from './sync.ts';
-import { ViewDecryption } from './view-decryption.ts';
+import { type UnreadableSecret, ViewDecryption } from './view-decryption.ts';
 import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { type HoldOptions, ViewHold } from './view-hold.ts';
+import { type ViewLayer, ViewLayers } from './view-layers.ts';
 import { type SecretUse, ViewSecrets } from './view-secrets.ts';
 import { idOfTarget, type WatchTarget } from './watch.ts';
 
@@ -59,8 +60,8 @@ export interface ViewOptions extends CacheOptions, HoldOptions, SecretUse {
   readonly identity?: Identity | undefined;
   /** Who is told to give an identity. Default: the library. */
   readonly audience?: Audience;
-  /** The reader's `invalidKeys` among other entries, for a cache file that does not record them. */
-  readonly findInvalidKeys?: (entriesOf: EntryLookup) => string[];
+  /** The reader's `invalidKeys` in other layers, for a cache file that does not record them. */
+  readonly findInvalidKeys?: (layers: readonly ViewLayer[]) => string[];
 }
 
 /**
@@ -69,7 +70,7 @@ export interface ViewOptions extends CacheOptions, HoldOptions, SecretUse {
  * Each key or prefix has a `Feed` with its own read and watch, so the view needs no wider permission. The view
  * publishes a revision once every feed has reached it. An idle feed learns that from a progress notification, which it
  * requests. A feed whose watch was refused is reread instead. During a `ViewHold`, the feeds go on, and their changes
- * stay staged.
+ * stay staged. A view of layers also has a feed for each base that they name (`ViewLayers`).
  */
 export class View implements SyncableView {
   /** Resolves when the view is no longer kept up to date: it was closed, or `failure` says why. */
@@ -97,6 +98,7 @@ export class View implements SyncableView {
   readonly #decryption: ViewDecryption | undefined;
   readonly #offlineStart: OfflineStart;
   readonly #hold: ViewHold;
+  readonly #layers: ViewLayers | undefined;
   #reader: (entriesOf: EntryLookup) => unknown = () => {};
   #wakeLoad = (): void => {};
   /** The revision at which the staged changes can be published. */
@@ -117,12 +119,14 @@ export class View implements SyncableView {
     const { subject, cacheFile, onWarning = warn, findInvalidKeys } = options;
     this.#context = context;
     this.#options = options;
+    this.#layers = options.layers && new ViewLayers(options.layers, context, this.#feeds);
     const identity =
       options.identity ??
       context.ageIdentity ??
       (options.findSecrets && missingIdentity(options.audience ?? 'library'));
     this.#secrets = identity && new ViewSecrets(identity, options);
-    const invalidKeysIn = ({ sections }: SavedView) => findInvalidKeys?.(lookupIn(sections)) ?? [];
+    const invalidKeysIn = ({ sections }: SavedView) =>
+      findInvalidKeys?.(this.layersIn(lookupIn(sections))) ?? [];
     this.#cacheFile =
       cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
     const onFailure = (error: Error) => this.#fail(error);
@@ -130,9 +134,11 @@ export class View implements SyncableView {
       this.#secrets &&
       new ViewDecryption(this.#secrets, {
         feeds: this.#feeds,
+        layers: this.#layers,
+        clock: context.clock,
         stopped: this.#stopController.signal,
         findSecrets: options.findSecrets,
-        onDecrypted: () => this.#scheduleAdvance(),
+        onProgress: () => this.#scheduleAdvance(),
         onFailure,
         onWarning,
       });
@@ -140,6 +146,7 @@ export class View implements SyncableView {
       subject,
       file: this.#cacheFile,
       secrets: this.#secrets,
+      layers: this.#layers,
       read: entriesOf => this.#reader(entriesOf),
       timesOut: () => options.timesOut?.() === true,
       onSaved: (saved, targets) => this.#publishSaved(saved, targets),
@@ -173,7 +180,7 @@ export class View implements SyncableView {
     return [...this.#rejectedFeeds].find(({ denial }) => denial !== undefined)?.denial;
   }
 
-  /** Whether the view keeps its entries, because a required layer or all its keys are missing. It has said so. */
+  /** Whether the view keeps its entries, because those of the store are incomplete or unclear. It has said so. */
   get isHeld(): boolean {
     return this.#hold.isActive;
   }
@@ -196,9 +203,19 @@ export class View implements SyncableView {
     return this.#feeds.get(idOfTarget({ prefix }))?.decryptedKeys.has(key) === true;
   }
 
-  /** The keys of a prefix whose latest value was left out, each with the reason why it cannot be decrypted. */
-  ignoredKeysOf(prefix: string): ReadonlyMap<string, Error> {
-    return this.#feeds.get(idOfTarget({ prefix }))?.ignoredKeys ?? new Map();
+  /** The secrets that keep a reader of layers from its next revision. */
+  get unreadableSecrets(): readonly UnreadableSecret[] {
+    return this.#decryption?.unreadable ?? [];
+  }
+
+  /** The published layers with their bases, lowest first. Their maps are updated in place. */
+  get layers(): ViewLayer[] {
+    return this.#layers?.published ?? [];
+  }
+
+  /** Looks up the layers with their bases, lowest first. This is how a reader of layers uses `load`. */
+  layersIn(entriesOf: EntryLookup): ViewLayer[] {
+    return this.#layers?.findIn(entriesOf) ?? [];
   }
 
   /** Rejects if the identity cannot read one of these secrets, whose use `findSecrets` could not foresee. */
@@ -209,8 +226,8 @@ export class View implements SyncableView {
   /**
    * Calls `reader` until the view has everything that it looks up, and resolves with its last result and the
    * `checkpoint` of what it read. The view then consists of exactly those keys and prefixes. It may take several calls,
-   * since one value can name the next key. Only one `load` may be pending. Rejects with KEY_NOT_FOUND if a required
-   * layer is missing from the start. The view then goes on, and publishes once the layer is there.
+   * since one value can name the next key. Only one `load` may be pending. Rejects with KEY_NOT_FOUND if the view
+   * is held from the start, as by a missing layer. It then goes on, and publishes once that is repaired.
    */
   async load<Result>(
     reader: (entriesOf: EntryLookup) => Result,
@@ -222,7 +239,7 @@ export class View implements SyncableView {
         return feed?.isLoaded ? feed.entries : undefined;
       });
       const isClosed = this.#stopController.signal.aborted;
-      if (!isClosed) this.#select(targets);
+      if (!isClosed) this.#select(this.#layers?.targets ?? targets);
       if ([...targets.keys()].every(id => this.#feeds.get(id)?.isLoaded)) {
         this.#offlineStart.end();
         return { result, saveCache: this.checkpoint() };
@@ -251,6 +268,11 @@ export class View implements SyncableView {
       ready,
       entries: prefixes.map(prefix => (this.#feeds.get(idOfTarget({ prefix })) as Feed).entries),
     };
+  }
+
+  /** Resolves when `layers` are loaded. */
+  async followLayers(): Promise<void> {
+    await this.load(entriesOf => this.layersIn(entriesOf));
   }
 
   /** Calls the listener with the changes of each published revision. There may be none, as after a reload. */
@@ -328,10 +350,23 @@ export class View implements SyncableView {
       this.#scheduleAdvance();
     },
     onRewind: () => this.#restart(),
-    outlastsDenial: denial => !this.#options.endsForRestart || isPassingDenial(denial),
+    outlastsDenial: (feed, denial) => this.#outlastsDenial(feed, denial),
     onRetry: error => this.#offlineStart.handleFailedAttempt(error),
     onFailure: error => this.#fail(error),
   };
+
+  #outlastsDenial(feed: Feed, denial: ClientError): boolean {
+    if (this.#options.endsForRestart && !isPassingDenial(denial)) return false;
+    if (this.#layers?.isAddedBase(feed)) return denial.code === 'DENIED' || this.#confirmation !== undefined;
+    // Any other target that was never allowed would hold up the view for ever, even once its reader no longer wants it.
+    return feed.isLoaded;
+  }
+
+  /** A base that may not be read is a reason for the hold. The other feeds go on, since a later revision may drop it. */
+  #withoutForbiddenBases(feeds: readonly Feed[]): readonly Feed[] {
+    if (this.#rejectedFeeds.size === 0) return feeds;
+    return feeds.filter(feed => !(feed.isForbidden && this.#layers?.isAddedBase(feed)));
+  }
 
   #fail(error: Error): void {
     this.failure = error;
@@ -355,21 +390,24 @@ export class View implements SyncableView {
   }
 
   #advance(): void {
-    this.#denialWarning.update(this.denial);
-    const feeds = this.#feedList;
+    const feeds = this.#withoutForbiddenBases(this.#feedList);
+    const denied = this.#withoutForbiddenBases([...this.#rejectedFeeds]).find(({ denial }) => denial);
+    this.#denialWarning.update(denied?.denial);
     const reachedRev = feeds.reduce((min, { rev }) => Math.min(min, rev), Number.POSITIVE_INFINITY);
     for (const feed of feeds) feed.stageUpTo(reachedRev);
     this.#dueRev = feeds.reduce((max, { dueRev }) => Math.max(max, dueRev), this.#dueRev);
     const latestEventRev = feeds.reduce((max, { heldRev = 0 }) => Math.max(max, heldRev), this.#dueRev);
     this.#wantedRev = Math.max(latestEventRev, this.#syncWaiters.latestRev);
+    if (this.#layers?.stage()) {
+      this.#select(this.#layers.targets);
+      return;
+    }
     const isWhole = reachedRev >= this.#dueRev;
-    if (isWhole) this.#updateHold(this.#context.identity.cluster);
+    if (isWhole) this.#checkStaged();
+    // The feeds are not resumed during a decryption, so that the next revision does not join this one.
+    if (this.#decryption?.isRunning || this.#stopController.signal.aborted) return;
     const isUsable = isWhole && !this.isHeld;
     const hasChanges = isUsable && feeds.some(feed => feed.hasStagedChanges);
-    // The feeds are not resumed meanwhile, so that the next revision does not join this one.
-    if (hasChanges && this.#decryption?.start()) return;
-    if (hasChanges) this.#decryption?.discardUnreadable();
-    if (this.#stopController.signal.aborted) return;
     for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
     if (feeds.some(feed => feed.isIdleBefore(this.#wantedRev))) this.#scheduleProgressRequests();
 
@@ -387,9 +425,24 @@ export class View implements SyncableView {
     this.#rereadUnwatchedBefore(isWhole ? this.#wantedRev : this.#dueRev);
   }
 
+  /** Decrypts the staged entries, which are from one revision, and then decides whether to hold them back. */
+  #checkStaged(): void {
+    const problem = this.#findProblem(this.#context.identity.cluster);
+    const hasChanges = this.#feedList.some(feed => feed.hasStagedChanges);
+    if (problem === undefined && hasChanges && this.#decryption?.start()) return;
+    const error = problem === undefined ? this.unreadableSecrets[0]?.error : undefined;
+    if (error !== undefined && this.#confirmation === undefined) this.#fail(error);
+    else this.#updateHold(problem ?? error?.message);
+  }
+
   /** `cluster` is where the staged entries come from. */
-  #updateHold(cluster: string): void {
-    this.#hold.update(this.#feedList, cluster !== (this.#confirmation?.cluster ?? cluster));
+  #findProblem(cluster: string): string | undefined {
+    const isOtherCluster = cluster !== (this.#confirmation?.cluster ?? cluster);
+    return this.#hold.findReason(this.#feedList, isOtherCluster, this.#layers?.findProblem());
+  }
+
+  #updateHold(reason: string | undefined): void {
+    this.#hold.update(reason, this.#confirmation !== undefined);
     if (!this.#isHeldAtStart) return;
     this.#offlineStart.end();
     this.#wakeLoad();
@@ -418,6 +471,7 @@ export class View implements SyncableView {
   }
 
   #publish(rev: number): void {
+    if (this.#layers?.publish()) this.#select(this.#layers.targets);
     const changedFeeds = this.#feedList.filter(feed => feed.hasStagedChanges);
     const changes = changedFeeds.flatMap(feed => feed.publish(rev));
     this.rev = rev;
@@ -434,7 +488,8 @@ export class View implements SyncableView {
     this.#select(targets);
     this.#restart();
     for (const [id, feed] of this.#feeds) feed.stageAll(entriesById.get(id) ?? []);
-    this.#updateHold(confirmation.cluster);
+    this.#layers?.stage();
+    this.#updateHold(this.#findProblem(confirmation.cluster));
     if (this.isHeld) return;
     this.#confirmation = confirmation;
     this.#isFromFile = true;

@@ -463,6 +463,11 @@ export function idOfTarget(target: WatchTarget): string {
   return 'key' in target ? `key ${target.key}` : `prefix ${target.prefix}`;
 }
 
+/** A key without the prefix of its target. */
+export function pathIn(target: WatchTarget, key: string): string {
+  return 'prefix' in target ? key.slice(target.prefix.length) : key;
+}
+
 /**
  * Reads all current entries. `rev` is the revision of the first page. Later pages may be newer, so the watch must
  * resume after `rev` and drop the events that they already contain (see `ResetFilter`).

@@ -42,7 +42,6 @@ const MAX_LISTED_NAMES = 10;
 
 interface WatchedKeys {
   readonly view: View;
-  readonly layers: readonly Layer[];
   readonly keepsCase: boolean;
   /** The prefix of messages about these keys. */
   readonly name: string;
@@ -77,10 +76,11 @@ everything but letters and digits: with the prefix /app/, /app/db/host becomes D
 added to its environment. raftline forwards signals to it and exits with its status. A binary value is passed as its data
 URL. \${NAME} in a value is never expanded.
 
-Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. Write
-optional:PREFIX for a layer that may be empty. An imported null removes the variables of earlier layers at and below its
-path. Any other value leaves those below its path, with a warning. A later hosts[0] overrides the whole list, as in Spring. A
-later pool-name overrides an earlier poolName, unless one layer has both spellings or you pass --keep-case.
+Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. A layer
+of raftline apply is read over its bases, or alone as only:PREFIX. Write optional:PREFIX for a layer that may be empty. An
+imported null removes the variables of earlier layers at and below its path. Any other value leaves those below its path,
+with a warning. A later hosts[0] overrides the whole list, as in Spring. A later pool-name overrides an earlier poolName,
+unless one layer has both spellings or you pass --keep-case.
 
 The --cache-file has the last usable keys, and only this user can read it. When they are used, a warning gives their revision
 and age. A denied login or permission is still an error.
@@ -91,17 +91,17 @@ they share no spelling of a value. Node.js (--env-file), dotenv, python-dotenv, 
 same values from it, but python-dotenv needs interpolate=False to leave \${NAME} alone. Never pass it to a shell, nor to
 docker run --env-file, which keeps the quotes around a value with a space, & or ;.
 
-If no key matches or a layer is missing, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
+If no key matches, a layer is missing or a base is unclear, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
 PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
 
 For a restart with --watch, COMMAND gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds. COMMAND keeps running
-with its current variables while the cluster is unreachable, the keys are invalid or a layer is gone, or the system could not
+with its current variables while the cluster is unreachable, a key is invalid or cannot be decrypted, a layer is gone, or the system could not
 start it again, as with a value that is too large for a variable. If the restarted COMMAND exits, so does env: to validate
 values first, use render --check. Without --settle, a restart waits only after a removal (250 ms) or a bulk write (5 s), for
 the rest of a move or import. docs/reference/cli-conventions.md has more on signals and on acting on changes.
 
   raftline env /app/ --watch -- ./server
-  raftline env /common/ /production/ optional:/canary/ --cache-file env.json -- ./server
+  raftline env /production/ optional:/canary/ --cache-file env.json -- ./server
   eval "$(raftline env /app/ --format shell)"     sets the variables in this shell
   raftline env /app/ --format dotenv > .env`,
   flags: ENV_FLAGS,
@@ -117,22 +117,18 @@ the rest of a move or import. docs/reference/cli-conventions.md has more on sign
     const { prefixes } = named;
     const subject = prefixes.map(prefix => quoteIfNeeded(prefix)).join(' ');
     const keepsCase = flags['keep-case'] === true;
-    const findSecrets: SecretFinder = entriesOf => {
-      // `--sources` prints no values.
-      if (flags.sources) return [];
-      const stored = prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }));
-      return new Environment(stored, keepsCase).secrets;
-    };
+    // `--sources` prints no values.
+    const findSecrets: SecretFinder = stored =>
+      flags.sources ? [] : new Environment(stored, keepsCase).secrets;
     const view = openCommandView('env', subject, invocation, client, { layers: named, findSecrets });
-    const { ready, entries } = view.follow(prefixes);
-    const layers = prefixes.map((prefix, index) => ({ prefix, entries: entries[index] }) as Layer);
     try {
-      await ready;
+      await view.followLayers();
     } catch (error) {
       if (!hasCode(error, 'KEY_NOT_FOUND')) throw error;
       printError(`env ${subject}: ${error.message}`);
       return 1;
     }
+    const { layers } = view;
     if (isEmpty(layers)) {
       const problem = `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`;
       return reportNoResult(invocation, `env ${subject} at ${client.address}: ${problem}`);
@@ -147,11 +143,7 @@ the rest of a move or import. docs/reference/cli-conventions.md has more on sign
     if (!hasCommand || findSpawnProblem(childArgv, variables) === undefined) view.checkpoint()();
     if (hasCommand) await flushOutput();
     if (flags.watch)
-      return runWithRestarts(
-        { view, layers, keepsCase, name: `env ${subject}`, report },
-        variables,
-        invocation,
-      );
+      return runWithRestarts({ view, keepsCase, name: `env ${subject}`, report }, variables, invocation);
     // Close the connection, since the command may run for a long time.
     await client.close();
     if (hasCommand) return startChild(childArgv, variables).waitForExit();
@@ -219,7 +211,7 @@ async function runWithRestarts(
       if (signal.aborted) return child.waitForExit();
       const hasWaited =
         (await waitOutShortage(keys.name, signal)) ||
-        (await program.waitUntilReady(new Environment(keys.layers, keys.keepsCase).variables, {
+        (await program.waitUntilReady(new Environment(keys.view.layers, keys.keepsCase).variables, {
           signal,
           isOutdated: () => changeTracker.hasSettledChanges,
         }));
@@ -245,9 +237,10 @@ async function runWithRestarts(
  * prints the reason and returns undefined.
  */
 function latestVariables(
-  { view, layers, keepsCase, name, report }: WatchedKeys,
+  { view, keepsCase, name, report }: WatchedKeys,
   argv: readonly string[],
 ): Variables | undefined {
+  const { layers } = view;
   try {
     const problem = view.failure?.message ?? (isEmpty(layers) ? 'all keys were removed' : undefined);
     if (problem !== undefined) throw new UsageError(`${name}: ${problem}`);

@@ -2,6 +2,7 @@
 import { hasCode } from '../../../client/errors.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
+import { baseKeyOf } from '../../../config/document/base.ts';
 import { isNamedSecret } from '../../../config/document/sensitive.ts';
 import { ANY_SHAPE, type Shape } from '../../../config/document/shape.ts';
 import { type ConfigNode, DocumentError, Literal, unlessTooComplex } from '../../../config/document/tree.ts';
@@ -60,17 +61,20 @@ export class DocumentRenderer implements Renderer {
   async render(): Promise<Rendering> {
     const { result: layers, saveCache } = await this.#view.load(entriesOf => {
       this.#options.onRead();
-      return this.#prefixes.map(prefix => ({ prefix, entries: new Map(entriesOf({ prefix })) }));
+      return this.#view
+        .layersIn(entriesOf)
+        .map(({ prefix, entries }) => ({ prefix, entries: new Map(entries) }));
     });
     const { decryptedKeys } = this.#view;
     if (layers.every(isEmpty))
       throw new EmptyLayersError(
         `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`,
       );
-    const notes = await this.#options.policies.read(this.#prefixes);
+    const prefixes = layers.map(({ prefix }) => prefix);
+    const notes = await this.#options.policies.read(prefixes);
     if (notes.schemas === undefined)
       printError('render: another reader wrote the cache file, without the schemas, so types may differ');
-    const shapes = shapesOf(this.#prefixes, notes.schemas ?? []);
+    const shapes = shapesOf(prefixes, notes.schemas ?? []);
     const decrypted = new Set(decryptedKeys);
     const shaped = layers.map((layer, index) => ({
       ...layer,
@@ -97,6 +101,8 @@ export class DocumentRenderer implements Renderer {
   }
 
   describeError(error: unknown): Problem {
+    if (hasCode(error, 'BAD_REQUEST') && error.op === 'decrypt')
+      return { message: `render: ${error.message}`, status: 2, needsRepair: true };
     const isMissing = error instanceof EmptyLayersError || hasCode(error, 'KEY_NOT_FOUND');
     if (!(isMissing || error instanceof DocumentError)) throw error;
     const path =
@@ -110,18 +116,17 @@ export class DocumentRenderer implements Renderer {
   }
 }
 
-/** `apply` leaves an outline without members in an empty layer. */
-function isEmpty({ entries }: Layer): boolean {
-  const [first, second] = entries.values();
+/** `apply` leaves an outline without members in an empty layer, and the key that names its base. */
+function isEmpty({ prefix, entries }: Layer): boolean {
+  const [first, second] = [...entries.values()].filter(({ key }) => key !== baseKeyOf(prefix));
   return (
     first === undefined || (second === undefined && first.value === '{}' && isOutline(first.key, first.value))
   );
 }
 
 /** The schemas are not loaded yet. They rarely decide which key overrides another. */
-export function secretFinderOf(prefixes: readonly string[], format: Format): SecretFinder {
-  return entriesOf => {
-    const layers = prefixes.map(prefix => ({ prefix, entries: entriesOf(prefix) }));
+export function secretFinderOf(format: Format): SecretFinder {
+  return layers => {
     const { reading } = readAs(format, layers);
     const secretsOfFile = () =>
       format === 'properties' ? readProperties(reading).secrets : reading.secrets();

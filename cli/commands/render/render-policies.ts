@@ -5,16 +5,19 @@ import type { View } from '../../../client/views/view.ts';
 import { isSensitive } from '../../../config/document/sensitive.ts';
 import { isOutline } from '../../../config/engine/read.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
-import { policiesOf } from '../../review/policies.ts';
+import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
 
-/** A member is undefined if another reader has written the cache file. */
+/** A member is undefined if the cache file does not tell, as when another reader has written it. */
 export type PolicyNotes = Pick<ReaderNotes, 'schemas' | 'sensitive'>;
 
 /** Neither an outage nor an empty cluster may change a type or the mode of a file, so the last policies are used then. */
 export class RenderPolicies {
   readonly #client: Client;
   readonly #view: View;
-  #lastNotes: PolicyNotes | undefined;
+  /** All policies, since the next rendering may read other keys, such as those of a new base. */
+  #lastPolicies: readonly ClusterPolicy[] | undefined;
+  /** What was read from the cache file. Its notes say nothing about other keys. */
+  #prefixesInFile: readonly string[] | undefined;
 
   constructor(client: Client, view: View) {
     this.#client = client;
@@ -24,31 +27,30 @@ export class RenderPolicies {
   /** The policies that concern these keys and prefixes. */
   async read(prefixes: readonly string[]): Promise<PolicyNotes> {
     const { stale, isHeld, notesFromFile: { schemas, sensitive } = {} } = this.#view;
-    if (isHeld && this.#lastNotes !== undefined) return this.#lastNotes;
-    try {
-      this.#lastNotes = stale?.isFromFile ? { schemas, sensitive } : await this.#fetch(prefixes);
-    } catch (error) {
-      if (this.#lastNotes === undefined) throw error;
-    }
-    return this.#lastNotes;
+    const hasNotes = (this.#lastPolicies ?? this.#prefixesInFile) !== undefined;
+    if (stale?.isFromFile) this.#prefixesInFile = prefixes;
+    else if (!isHeld || !hasNotes)
+      try {
+        this.#lastPolicies = await policiesOf(this.#client);
+      } catch (error) {
+        if (!hasNotes) throw error;
+      }
+    if (this.#lastPolicies !== undefined) return notesOf(this.#lastPolicies, prefixes);
+    const isInFile = prefixes.every(prefix => this.#prefixesInFile?.includes(prefix));
+    return { schemas, sensitive: isInFile ? sensitive : undefined };
   }
+}
 
-  async #fetch(prefixes: readonly string[]): Promise<PolicyNotes> {
-    const policies = (await policiesOf(this.#client)).filter(policy =>
-      prefixes.some(prefix => prefixesOverlap(prefix, policy.prefix)),
-    );
-    return {
-      schemas: policies.flatMap(({ prefix, schema, isStandard }) =>
-        isStandard && schema !== undefined ? { prefix, schema } : [],
-      ),
-      sensitive: policies
-        .map(({ prefix, sensitive = [], encrypt = [] }) => ({
-          prefix,
-          sensitive: [...sensitive, ...encrypt],
-        }))
-        .filter(({ sensitive }) => sensitive.length > 0),
-    };
-  }
+function notesOf(all: readonly ClusterPolicy[], prefixes: readonly string[]): PolicyNotes {
+  const policies = all.filter(policy => prefixes.some(prefix => prefixesOverlap(prefix, policy.prefix)));
+  return {
+    schemas: policies.flatMap(({ prefix, schema, isStandard }) =>
+      isStandard && schema !== undefined ? { prefix, schema } : [],
+    ),
+    sensitive: policies
+      .map(({ prefix, sensitive = [], encrypt = [] }) => ({ prefix, sensitive: [...sensitive, ...encrypt] }))
+      .filter(({ sensitive }) => sensitive.length > 0),
+  };
 }
 
 export function hasSecretPatterns({ sensitive }: PolicyNotes): boolean | undefined {

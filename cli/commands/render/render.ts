@@ -71,7 +71,7 @@ With --watch, whatever has failed is tried again after a pause that doubles from
 s for --check, the template and FILE. At the start, a broken template, a FILE that is refused or cannot be written, or a
 secret that cannot be decrypted ends raftline with status 2.
 
-With --format, the arguments are layers. Write optional:PREFIX for one that may be empty. A key of a later layer overrides
+With --format, the arguments are layers, with their bases, optional: and only: as for raftline env. A key of a later layer overrides
 that of an earlier one, and a list or a JSON object is replaced as a whole. Sensitive values are not masked. If every PREFIX
 ends with /, the extension of FILE can stand in for --format. docs/reference/documents.md has the rules for types and order,
 and docs/reference/spring-boot.md those for properties.
@@ -100,7 +100,7 @@ If a key or a layer is missing, or all layers are empty, nothing is written, and
 --cache-file works as for raftline env. It keeps the keys of the last rendering that passed --check.
 
   raftline render /common/ /production/ --format json
-  raftline render /common/ /prod/ --out shop.properties --watch --then 'systemctl restart shop'
+  raftline render /production/ --out shop.properties --watch --then 'systemctl restart shop'
   raftline render site.liquid --out /etc/nginx/site.conf --watch --then 'nginx -s reload'
   raftline render ha.liquid --out ha.cfg --check 'haproxy -c -f "$RAFTLINE_FILE"'`,
   flags: RENDER_FLAGS,
@@ -125,7 +125,7 @@ If a key or a layer is missing, or all layers are empty, nothing is written, and
     const prefixes = layers?.prefixes ?? [];
     // Each renderer loads libraries that the other does not need.
     const documents = format && (await import('./document-renderer.ts'));
-    const findSecrets = format && documents?.secretFinderOf(prefixes, format);
+    const findSecrets = format && documents?.secretFinderOf(format);
     const view = openCommandView('render', `the data of ${subject}`, invocation, context.client, {
       layers,
       findSecrets,

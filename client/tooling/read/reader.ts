@@ -22,13 +22,16 @@ export interface KeyDescription {
   shapeIn(prefix: string, root: Shape): Shape;
 }
 
-export function openView(
-  client: Client,
-  { identity, ...options }: Omit<ViewOptions, 'identity'> & { readonly identity?: string },
-): View {
+interface CommandViewOptions extends Omit<ViewOptions, 'identity'> {
+  readonly identity?: string;
+  /** Where the identity has come from, so that it can be read again. */
+  readonly identityFiles?: readonly string[];
+}
+
+export function openView(client: Client, { identity, identityFiles, ...options }: CommandViewOptions): View {
   return new View(contextOfClient(client), {
     ...options,
-    identity: identity === undefined ? undefined : new Identity(identity),
+    identity: identity === undefined ? undefined : new Identity(identity, identityFiles),
     audience: 'cli',
   });
 }

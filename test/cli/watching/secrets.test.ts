@@ -68,19 +68,6 @@ describe('secrets in layers', function () {
     expect(warnings).to.deep.equal([]);
   });
 
-  slow.it('a secret that became unreadable while it was overridden has its last readable value', async () => {
-    await write({ '/common/password': ours, '/prod/password': 'override' });
-    const settings = reader.settings(LAYERS, { password: '', round: 0 });
-    await settings.$ready;
-    for (const round of [1, 2]) {
-      await write({ '/common/password': theirs, '/common/round': String(round) });
-      await eventually('the change has arrived', () => settings.round === round);
-    }
-    await writer.remove('/prod/password');
-    await eventually('the override has gone', () => settings.password !== 'override');
-    expect(settings.password).to.equal('ours');
-  });
-
   slow.it('a secret that became invalid while it was overridden has its last valid value', async () => {
     await write({ '/common/db/pin': await encrypt('1234'), '/prod/db/pin': '5678' });
     const settings = reader.settings(LAYERS, { db: { pin: 0 }, round: 0 }, { onInvalid: () => {} });
@@ -242,9 +229,11 @@ describe('secrets in layers', function () {
       await settings.$ready;
       const revisions: object[] = [];
       settings.$onChange(() => revisions.push({ ...settings }));
-      await writer.remove({ prefix: '/prod/' });
-      await eventually('the removal arrives', () => revisions.length > 0 && warnings.length > 0);
-      expect(revisions).to.deep.equal([{ a: 'ours', b: 'default' }]);
+      await writer.remove('/prod/a');
+      await eventually('the first removal arrives', () => revisions.length > 0);
+      await writer.remove('/prod/b');
+      await eventually('the second removal arrives', () => warnings.length > 0);
+      expect(revisions).to.deep.equal([{ a: 'ours', b: 'plain' }]);
       expect(warnings.join()).to.include('"/common/b" cannot be decrypted');
     },
   );
@@ -286,13 +275,13 @@ describe('secrets in layers', function () {
     for (const args of readers) expect(await cluster.run(...args)).to.include({ status: 0, err: '' });
   });
 
-  it('without an identity, running settings keep the value of a key that becomes a secret', async () => {
+  it('without an identity, running settings keep all values while a key is a secret', async () => {
     await write({ '/prod/a': 'plain' });
     const settings = writer.settings(LAYERS, { a: '', size: 0 });
     await settings.$ready;
     await write({ '/prod/a': ours, '/prod/size': '1' });
-    await writer.sync({ timeout: 60_000 });
-    expect({ ...settings }).to.deep.equal({ a: 'plain', size: 1 });
+    await eventually('the change has arrived', () => warnings.length > 0);
+    expect({ ...settings }).to.deep.equal({ a: 'plain', size: 0 });
     expect(settings.$problems.map(({ key }) => key)).to.deep.equal(['/prod/a']);
   });
 

@@ -648,32 +648,29 @@ describe(
     });
 
     describe('a damaged value', () => {
-      collectProcessWarnings(/cannot be decrypted/);
+      collectProcessWarnings(/cannot be decrypted|is followed again/);
+
+      long.it('running settings keep their last values, and a new cache fails with the key', async () => {
+        await encrypt();
+        const writer = cluster.client();
+        await writer.set('/app/password', 'first');
+        await using(reader(), async client => {
+          const settings = client.settings('/app/', { password: '', size: 0 });
+          await settings.$ready;
+          await writer.set('/app/password', 'second');
+          const stored = (await writer.get('/app/password')).value ?? '';
+          await writer.set('/app/password', stored.replace(/\n.*\n(.*\n-----END)/, '\n$1'));
+          await writer.set('/app/size', '1');
+          await eventually('the damaged value arrives', () => settings.$problems.length > 0);
+          expect({ ...settings }).to.deep.equal({ password: 'second', size: 0 });
+          expect((await failureOf(client.cached('/app/').ready)).message).to.include(
+            '"/app/password" cannot be decrypted: its value is damaged',
+          );
+        });
+      });
 
       long.it(
-        'running settings keep their last value and go on, and a new cache fails with the key',
-        async () => {
-          await encrypt();
-          const writer = cluster.client();
-          await writer.set('/app/password', 'first');
-          await using(reader(), async client => {
-            const settings = client.settings('/app/', { password: '', size: 0 });
-            await settings.$ready;
-            await writer.set('/app/password', 'second');
-            const stored = (await writer.get('/app/password')).value ?? '';
-            await writer.set('/app/password', stored.replace(/\n.*\n(.*\n-----END)/, '\n$1'));
-            await writer.set('/app/size', '1');
-            await eventually('the last write arrives', () => settings.size === 1);
-            expect(settings.password).to.equal('second');
-            expect((await failureOf(client.cached('/app/').ready)).message).to.include(
-              '"/app/password" cannot be decrypted: its value is damaged',
-            );
-          });
-        },
-      );
-
-      long.it(
-        'is among the problems of settings until it is replaced, and their cache file is still saved',
+        'is among the problems of settings until it is replaced, and their cache file is saved only then',
         async () => {
           await encrypt();
           const writer = cluster.client();
@@ -685,9 +682,9 @@ describe(
             const stored = (await writer.get('/app/password')).value ?? '';
             await writer.set('/app/password', stored.replace(/\n.*\n(.*\n-----END)/, '\n$1'));
             await writer.set('/app/size', '31415926');
-            await eventually('the file has the later write', () =>
-              readFileSync(cacheFile, 'utf8').includes('31415926'),
-            );
+            await eventually('the damaged value arrives', () => settings.$problems.length > 0);
+            const hasLaterWrite = () => readFileSync(cacheFile, 'utf8').includes('31415926');
+            expect(hasLaterWrite(), 'the file has the later write').to.equal(false);
             expect(settings.$problems).to.have.length(1);
             expect(settings.$problems[0]).to.include({
               name: 'password',
@@ -698,6 +695,7 @@ describe(
             await writer.set('/app/password', 'first');
             await client.sync();
             expect(settings.$problems).to.deep.equal([]);
+            await eventually('the file has the later write', hasLaterWrite);
           });
         },
       );

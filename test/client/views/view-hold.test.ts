@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import type { Client, ClientError } from '../../../client/client.ts';
 import type { Feed } from '../../../client/views/view-feed.ts';
 import { ViewHold } from '../../../client/views/view-hold.ts';
+import { writeRevision } from '../../shared/bases.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { slow } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
@@ -24,15 +25,7 @@ describe(
       client = cluster.client();
     });
 
-    /** Writes one revision, and lets it arrive. Null removes a key. */
-    async function write(values: Record<string, string | null>): Promise<void> {
-      await cluster.client().transaction(tx => {
-        for (const [key, value] of Object.entries(values))
-          if (value === null) tx.remove(key);
-          else tx.set(key, value);
-      });
-      await advance(2_000);
-    }
+    const write = (values: Record<string, string | null>) => writeRevision(cluster.client(), values);
 
     async function loadBothLayers(options = {}) {
       await write({ '/common/host': 'dev', '/common/size': '1', '/prod/host': 'prod' });
@@ -197,8 +190,8 @@ describe('the check for a hold, which runs for each change', () => {
           },
         },
       }));
-      const hold = new ViewHold({ subject: 'layers', layers: { prefixes, required } }, () => {});
-      hold.update(feeds as unknown as Feed[], false);
+      const hold = new ViewHold({ subject: 'layers', layers: { prefixes, required, alone: [] } }, () => {});
+      hold.findReason(feeds as unknown as Feed[], false);
       return visits;
     }
     expect({ optional: countVisits([]), required: countVisits(['/a/']) }).to.deep.equal({
