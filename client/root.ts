@@ -243,6 +243,10 @@ export class RootContext implements UntypedContext {
     return key;
   }
 
+  openSession(): void {
+    inBackground(() => this.#exchange.openSession(this.timeout));
+  }
+
   switchNode(reason: string, minServedMs?: number): void {
     this.#exchange.switchNode(reason, minServedMs);
   }

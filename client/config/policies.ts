@@ -67,6 +67,24 @@ export async function setPolicy(
   change: PolicyChange,
   options?: CallOptions,
 ): Promise<SetPolicyReply> {
+  const reply = await sendPolicy(context, prefix, change, options);
+  const { schema, encrypt } = splitRemovals(change).settings;
+  if (schema === undefined && encrypt === undefined) {
+    // A prefix that is no longer partial may lack required keys.
+    const isNowComplete = change.partial === false || change.partial === null;
+    return isNowComplete ? { ...reply, violations: await validate(context, prefix, options) } : reply;
+  }
+  const { violations: _, next, ...rest } = reply;
+  return { ...rest, violations: await collectViolations(context, prefix, reply, options) };
+}
+
+/** Changes a policy with one request, for a caller that does not need the violations of the stored keys. */
+export async function sendPolicy(
+  context: ClientContext,
+  prefix: string,
+  change: PolicyChange,
+  options?: CallOptions,
+): Promise<ReplyOf<'set-policy'>> {
   // The node checks this too, but a secret key must not leave this process.
   for (const [index, recipient] of [change.recipients ?? []].flat().entries()) {
     const problem = recipientProblem(recipient);
@@ -77,18 +95,7 @@ export async function setPolicy(
   const fields = { ...settings, prefix: context.absoluteKey(prefix) };
   // Send the schema as text, so that the nesting limit of a request does not apply to it.
   if (typeof fields.schema === 'object') fields.schema = JSON.stringify(fields.schema);
-  const reply = await context.request(
-    'set-policy',
-    unset.length === 0 ? fields : { ...fields, unset },
-    options,
-  );
-  if (fields.schema === undefined && fields.encrypt === undefined) {
-    // A prefix that is no longer partial may lack required keys.
-    const isNowComplete = change.partial === false || change.partial === null;
-    return isNowComplete ? { ...reply, violations: await validate(context, prefix, options) } : reply;
-  }
-  const { violations: _, next, ...rest } = reply;
-  return { ...rest, violations: await collectViolations(context, prefix, reply, options) };
+  return context.request('set-policy', unset.length === 0 ? fields : { ...fields, unset }, options);
 }
 
 /** The violations of one value, which is not written, or of all stored keys with a prefix. */

@@ -207,6 +207,10 @@ export class Exchange implements ConnectorListener, SessionOwner {
     call.fail(errorForCall(call, error));
   }
 
+  openSession(timeout: number): void {
+    this.#session?.open(timeout);
+  }
+
   switchNode(reason: string, minServedMs = 0): void {
     this.#connector.switchNode(reason, minServedMs);
   }

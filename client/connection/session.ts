@@ -92,6 +92,11 @@ export class Session {
     return this.#state.is === 'opening' ? this.#state.request.lastError : undefined;
   }
 
+  /** Opens the session ahead of the first write. If that fails, the write tries again. */
+  open(timeout: number): void {
+    if (this.#state.is === 'none') this.#requestSession(timeout);
+  }
+
   /** Dispatches a write as soon as it can get a sequence number. */
   enqueue(call: Call): void {
     this.#waitingWrites.push(call);

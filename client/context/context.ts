@@ -103,6 +103,8 @@ export interface ClientContext {
   readonly closing: AbortSignal;
   /** The views that `sync` waits for. A client shares them with its namespaces. */
   readonly openViews: Set<SyncableView>;
+  /** Saves the first write a round trip, for a caller that must read something just before it. */
+  openSession(): void;
   /** Fails over to another node, if there is one. Stays at a node that has served for less than `minServedMs`. */
   switchNode(reason: string, minServedMs?: number): void;
   /**

@@ -105,6 +105,10 @@ export class Namespace implements UntypedContext {
     return this.#parent.absoluteKey(this.#addPrefix(key));
   }
 
+  openSession(): void {
+    this.#parent.openSession();
+  }
+
   switchNode(reason: string, minServedMs?: number): void {
     this.#parent.switchNode(reason, minServedMs);
   }

@@ -178,6 +178,8 @@ export class ScriptedContext implements ClientContext {
     return key;
   }
 
+  openSession(): void {}
+
   switchNode(reason: string, minServedMs = 0): void {
     if (this.servedMs >= minServedMs) this.switchReasons.push(reason);
   }

@@ -49,13 +49,15 @@ export function causesDrift(
 }
 
 export async function listRecordedPrefixes(client: Client): Promise<string[]> {
-  const prefixes = new Set<string>();
-  for (const directory of await readableRecordDirectories(client))
-    for await (const key of client.list(directory)) {
-      const prefix = prefixOfRecord(key);
-      if (prefix !== undefined) prefixes.add(prefix);
-    }
-  return [...prefixes];
+  const directories = await readableRecordDirectories(client);
+  const lists = await Promise.all(directories.map(directory => listKeys(client, directory)));
+  return [...new Set(lists.flat().flatMap(key => prefixOfRecord(key) ?? []))];
+}
+
+async function listKeys(client: Client, prefix: string): Promise<string[]> {
+  const keys: string[] = [];
+  for await (const key of client.list(prefix)) keys.push(key);
+  return keys;
 }
 
 /** A node does not filter a list by permission, and a role usually covers only the records of one team. */

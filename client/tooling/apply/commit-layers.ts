@@ -11,8 +11,10 @@ import type { Client } from '../../client.ts';
 import { type ApplyOptions, commit, dryRun, fitsOneRevision } from '../../config/commit.ts';
 import { DIFF_ID_LENGTH } from '../../config/diff-id.ts';
 import { lockKeyOf } from '../../config/layer-records.ts';
+import { sendPolicy } from '../../config/policies.ts';
 import { exemptFromReview, type ReviewedWrite } from '../../config/review.ts';
 import { contextOfClient } from '../../config/target.ts';
+import type { Lease } from '../../coordination/lease.ts';
 import { localError } from '../../errors.ts';
 import { flatSettingsOf, MANAGED_SETTINGS } from './members.ts';
 import { type LayerPlan, stackOf } from './plan-layers.ts';
@@ -79,8 +81,9 @@ export async function commitLayers(
   onPolicySet: (prefix: string) => void,
 ): Promise<{ readonly rev: number }> {
   const guarded = guardedLayersOf(plans);
-  await checkPoliciesUnchanged(client, guarded);
   const context = contextOfClient(client);
+  context.openSession();
+  await checkPoliciesUnchanged(client, guarded);
   const writes = writesOf(plans);
   const dataUnchanged = guarded.flatMap(({ conditions }) => conditions);
   const conditions = [...dataUnchanged, ...guarded.map(({ noOtherRun }) => noOtherRun)];
@@ -97,20 +100,33 @@ export async function commitLayers(
       },
       options,
     );
-    for (const { layer } of plans.filter(changesPolicy)) {
-      // A request for a policy takes no condition. This at least stops a run that was paused for longer than its lease.
-      await client.renew(lease.id);
-      const settings = Object.fromEntries(MANAGED_SETTINGS.map(name => [name, layer.policy[name] ?? null]));
-      if (layer.removal) await client.removePolicy(layer.prefix, { signal: lease.lost });
-      else await client.setPolicy(layer.prefix, settings, { signal: lease.lost });
-      onPolicySet(layer.prefix);
-    }
+    await setPolicies(client, plans.filter(changesPolicy), lease, onPolicySet);
     const releases = locks.map(lock => exemptFromReview({ ...lock, after: undefined, guard: rev }));
     return await commit(context, { writes: [...writes, ...releases], conditions: dataUnchanged }, options);
   } finally {
     // The lease expires anyway, and this error must not replace the result.
     await lease.revoke().catch(() => {});
   }
+}
+
+/** Waits for every request, so that the caller learns of each changed policy even if another one fails. */
+async function setPolicies(
+  client: Client,
+  plans: readonly LayerPlan[],
+  lease: Lease,
+  onPolicySet: (prefix: string) => void,
+): Promise<void> {
+  // A request for a policy takes no condition. This at least stops a run that was paused for longer than its lease.
+  await client.renew(lease.id);
+  const results = await Promise.allSettled(
+    plans.map(async ({ layer: { prefix, policy, removal } }) => {
+      const settings = Object.fromEntries(MANAGED_SETTINGS.map(name => [name, policy[name] ?? null]));
+      if (removal) await client.removePolicy(prefix, { signal: lease.lost });
+      else await sendPolicy(contextOfClient(client), prefix, settings, { signal: lease.lost });
+      onPolicySet(prefix);
+    }),
+  );
+  for (const result of results) if (result.status === 'rejected') throw result.reason;
 }
 
 /** No condition can guard a policy, and `policy set` may have run while the user was reading the diff. */

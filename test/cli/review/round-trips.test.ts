@@ -1,4 +1,6 @@
 import { expect } from 'chai';
+import { generateKeyPair } from '../../../client/age/age.ts';
+import { createToken } from '../../../client/tooling/apply/tokens.ts';
 import { slow } from '../../shared/long.ts';
 import { InProcessProgram } from '../../shared/program.ts';
 import { now, simulated, simulation } from '../../shared/simulated.ts';
@@ -8,7 +10,7 @@ import { TestCluster } from '../../shared/test-cluster.ts';
 const ROUND_TRIP_MS = 200;
 
 slow.describe(
-  'the round trips of a change without secrets',
+  'the round trips of a change',
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     let runs = 0;
@@ -44,7 +46,7 @@ slow.describe(
       }).to.deep.equal({ firstImport: 5, import: 5, set: 2, newKey: 2 });
     });
 
-    it('apply takes 7, and set 3 in an applied layer', async () => {
+    it('apply takes 6, and set 3 in an applied layer', async () => {
       const layers = '{ /shop/common/: { file: a.yaml }, /shop/production/: { file: a.yaml } }';
       const manifest = cluster.write('raftline.yaml', `layers: ${layers}`);
       fileWith(1);
@@ -53,7 +55,38 @@ slow.describe(
       expect({
         apply: await roundTripsOf('apply', '--file', manifest),
         set: await roundTripsOf('set', '/shop/production/db/pool', '3'),
-      }).to.deep.equal({ apply: 7, set: 3 });
+      }).to.deep.equal({ apply: 6, set: 3 });
+    });
+
+    it('apply takes 13 for 14 new layers, 7 for a change, and 4 without one', async () => {
+      const { recipient } = await generateKeyPair();
+      const environments = Array.from({ length: 13 }, (_, index) => `/shop/env${index}/`);
+      const settings = { file: 'env.yaml', base: '/shop/common/', recipients: [recipient] };
+      const layers = {
+        '/shop/common/': { file: 'a.yaml', partial: true },
+        ...Object.fromEntries(environments.map(prefix => [prefix, settings])),
+      };
+      const manifest = { name: 'shop', schema: 'schema.json', encrypt: ['*password'], layers };
+      const path = cluster.write('raftline.yaml', JSON.stringify(manifest));
+      const apply = (...args: string[]) => roundTripsOf('apply', '--file', path, ...args);
+      const writeSecret = async (secret: string) =>
+        cluster.write('env.yaml', `db: {password: "${await createToken(secret, [recipient], false)}"}`);
+      cluster.write('schema.json', '{"required": ["db"]}');
+      fileWith(1);
+      await writeSecret('first');
+      const [newLayers, noChange] = [await apply(), await apply()];
+      fileWith(2);
+      await writeSecret('second');
+      const change = await apply();
+      await writeSecret('third');
+      // This run also reads the layers that it leaves alone.
+      const oneLayer = await apply('/shop/env0/');
+      expect({ newLayers, change, noChange, oneLayer }).to.deep.equal({
+        newLayers: 13,
+        change: 7,
+        noChange: 4,
+        oneLayer: 8,
+      });
     });
 
     it('set takes 3 in an applied layer with a base, and one more for each further base', async () => {
