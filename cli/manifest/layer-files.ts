@@ -144,12 +144,19 @@ function checkInheritedSecrets(file: LayerFile, bases: readonly SourceFile[], pr
         continue;
       }
       const kind = node === '' || isBlank(node) ? 'blank' : 'plain';
+      const remedy = hasNull(file) ? 'set it to null, or' : 'remove that line, or set it here';
       problems.add(
         locateKey(file, key),
-        `${key} inherits a ${kind} secret from ${locate(base, path)}; set it to null, or to the token from raftline secrets encrypt ${quoteForShell(key)}`,
+        `${key} inherits a ${kind} secret from ${locate(base, path)}; ${remedy} to the token from raftline secrets encrypt ${quoteForShell(key)}`,
       );
     }
   }
+}
+
+/** Whether the format of a layer's file can erase what a base has. */
+export function hasNull({ file }: Layer): boolean {
+  const format = formatOf(file);
+  return format === 'yaml' || format === 'json';
 }
 
 /** Whether a file has a value at a path or above it. */

@@ -1,7 +1,7 @@
 /* Finds the tokens that are valid, but that the nodes would not protect, or that a layer's readers could not decrypt. */
 import { isToken } from '../../../client/tooling/apply/tokens.ts';
 import { isArmoured, markedLeavesOf, mayHoldCiphertext } from '../../../config/engine/secrets.ts';
-import { type LayerFile, locateKey, overrides } from '../../manifest/layer-files.ts';
+import { hasNull, type LayerFile, locateKey, overrides } from '../../manifest/layer-files.ts';
 import { locate } from '../../manifest/source-file.ts';
 
 interface MisplacedToken {
@@ -44,7 +44,7 @@ function* unreadableTokensOf(file: LayerFile, bases: readonly LayerFile[]): Gene
       if (later.some(({ source }) => source.members.has(path) || overrides(source, path))) continue;
       yield {
         location: locate(file.source, path),
-        message: `${file.prefix + path} inherits a token from ${locate(base.source, path)} that no recipient of ${file.prefix} can read; give it a token of its own or null, or give both layers a common recipient`,
+        message: `${file.prefix + path} inherits a token from ${locate(base.source, path)} that no recipient of ${file.prefix} can read; give it a token of its own${hasNull(file) ? ' or null' : ''}, or give both layers a common recipient`,
       };
     }
   }

@@ -54,6 +54,22 @@ describe(
       await repo.apply('--check');
     });
 
+    for (const [name, textOf] of Object.entries(FORMATS))
+      slow.it(`has advice for a blank secret that ${name} inherits, and that advice works`, async () => {
+        const hasNull = /yaml|json/.test(name);
+        repo.replace('raftline.yaml', 'prod.yaml', name);
+        repo.write({ 'common.yaml': 'password: ""\n', [name]: textOf('X').replace(/.*password.*\n/, '') });
+        const remedy = hasNull ? 'set it to null, or' : 'remove that line, or set it here';
+        await expectProblem(
+          `${name}: /prod/password inherits a blank secret from common.yaml:1; ${remedy} to the token`,
+        );
+        if (hasNull) repo.write({ [name]: textOf('X').replace(/"?X"?/, 'null') });
+        else repo.write({ 'common.yaml': '' });
+        await repo.apply('--check');
+        repo.write({ 'common.yaml': 'password: ""\n', [name]: textOf(await repo.token('hunter2')) });
+        await repo.apply('--check');
+      });
+
     for (const text of ['hunter2', '1234', '"null"', '[hunter2]', '(sensitive, not shown)'])
       it(`stops at ${text} in place of a token`, async () => {
         writePassword(text);
