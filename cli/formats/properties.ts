@@ -1,8 +1,9 @@
-import { Properties, type PropertyNode } from 'properties-file/parser';
+import { type CommentNode, Properties, type PropertyNode } from 'properties-file/parser';
 import type { ConfigMap } from '../../config/document/tree.ts';
 import { pathOfProperty, renderedNameOf } from '../../config/engine/properties.ts';
 import { lineAt } from '../../src/text/json-fault.ts';
 import { quoteIfNeeded } from '../program/output.ts';
+import { isCondition } from './spring-conditions.ts';
 import {
   type ConfigDocument,
   formatTruncatedList,
@@ -21,17 +22,23 @@ const WINDOWS_DRIVE = /(?:^|[=;,]|file:\/*)[A-Za-z]:(?=\\)/;
 /** With its colon escaped, a drive comes from a program, whose `\n` is a line break. */
 const ESCAPED_DRIVE_WITH_LOST_BACKSLASH = /^[A-Za-z]\\:\\[^\\ntrfu]/;
 
+type Node = Properties['nodes'][number];
+
+interface Section {
+  readonly line: number;
+  readonly root: ConfigMap;
+  readonly nodes: Map<string, PropertyNode>;
+}
+
 export function parse(text: string, options: ParseOptions): ConfigDocument[] {
-  let root: ConfigMap = new Map();
-  const sections = [{ line: 1, root }];
-  const nodes = new Map<string, PropertyNode>();
+  const all = parseNodes(text);
+  const sections: Section[] = [{ line: 1, root: new Map(), nodes: new Map() }];
   const respelled: PropertyNode[] = [];
-  for (const node of parseNodes(text)) {
-    if (node.type === 'comment' && DOCUMENT_SEPARATOR.test(node.rawLine)) {
-      root = new Map();
-      sections.push({ line: node.lineNumber, root });
-    }
+  for (const node of all) {
+    if (node.type === 'comment' && isSeparator(node))
+      sections.push({ line: node.lineNumber, root: new Map(), nodes: new Map() });
     if (node.type !== 'property') continue;
+    const { root, nodes } = sections.at(-1) as Section;
     const { key, escapedKey, value, escapedValue, startingLineNumber: line } = node;
     if (/^\[.*\]$/.test(`${key} ${value}`.trim()))
       rejectLine(line, 'is a section of an INI file; use --format ini');
@@ -47,21 +54,52 @@ export function parse(text: string, options: ParseOptions): ConfigDocument[] {
   }
   if (respelled.length > 0) options.warn(describeRespelled(respelled));
   const documents = sections.filter(section => section.root.size > 0);
-  if (options.documents !== undefined) return documents;
-  // Outside Spring the separator is an ordinary comment, so merge the sections unless they repeat a name or have Spring
-  // activation conditions.
-  const entries = documents.flatMap(document => [...document.root]);
-  const merged = new Map(entries);
+  if (options.profiles !== undefined) checkSeparators(all, documents);
+  const keepsSections = options.documents !== undefined || options.profiles !== undefined;
+  const result = keepsSections ? documents : mergeIfIndependent(documents);
   const spanAt = spanFinderOf(text);
-  for (const [name, node] of nodes) {
-    const { startingLineNumber: line, rawLines } = node;
-    // A continuation may even be in the name, so the span of such a property is all of it.
-    const column = rawLines.length > 1 ? 0 : valueColumnOf(node);
-    options.onMember?.(merged, name, line, spanAt(line, column, rawLines.join('\n').length - column));
+  for (const { root, nodes } of result)
+    for (const [name, node] of nodes) {
+      const { startingLineNumber: line, rawLines } = node;
+      // A continuation may even be in the name, so the span of such a property is all of it.
+      const column = rawLines.length > 1 ? 0 : valueColumnOf(node);
+      options.onMember?.(root, name, line, spanAt(line, column, rawLines.join('\n').length - column));
+    }
+  return result;
+}
+
+function isSeparator({ rawLine }: CommentNode): boolean {
+  return DOCUMENT_SEPARATOR.test(rawLine);
+}
+
+/** Outside Spring the separator is an ordinary comment, so sections are merged unless they repeat a name or have conditions. */
+function mergeIfIndependent(sections: Section[]): Section[] {
+  const entries = sections.flatMap(({ root }) => [...root]);
+  const root = new Map(entries);
+  if (root.size < entries.length || sections.some(hasCondition)) return sections;
+  return [{ line: 1, root, nodes: new Map(sections.flatMap(({ nodes }) => [...nodes])) }];
+}
+
+function hasCondition({ nodes }: Section): boolean {
+  return [...nodes.values()].some(({ key }) => isCondition({ name: key }));
+}
+
+/** Spring takes a separator next to a comment for a part of it. A condition then covers more than the file suggests. */
+function checkSeparators(nodes: readonly Node[], sections: readonly Section[]): void {
+  const markOf = (node: Node | undefined): string | undefined =>
+    node?.type === 'comment' && !isSeparator(node) ? node.delimiter : undefined;
+  for (const [index, node] of nodes.entries()) {
+    if (node.type !== 'comment' || !isSeparator(node)) continue;
+    const { delimiter, lineNumber } = node;
+    const position = sections.findIndex(({ line }) => line === lineNumber);
+    if (position < 1 || !sections.slice(position - 1, position + 1).some(hasCondition)) continue;
+    const next = nodes.find(({ type }, other) => other > index && type !== 'blank');
+    if (markOf(nodes[index - 1]) === delimiter || markOf(next) !== undefined)
+      rejectLine(
+        lineNumber,
+        `has ${delimiter}--- next to a comment, where Spring Boot does not start a document; move the comment below the condition`,
+      );
   }
-  const hasAlternatives =
-    merged.size < entries.length || entries.some(([name]) => name.startsWith('spring/config/activate/'));
-  return hasAlternatives ? documents : [{ line: 1, root: merged }];
 }
 
 /** Java reads `C:\data` as `C:data`, and finds a tab in `C:\temp`. */
@@ -83,7 +121,7 @@ function valueColumnOf(node: PropertyNode): number {
   return (leadingWhitespace + escapedKey + separatorLeading + separatorChar + separatorTrailing).length;
 }
 
-function parseNodes(text: string): Properties['nodes'] {
+function parseNodes(text: string): readonly Node[] {
   try {
     return new Properties(text).nodes;
   } catch (error) {

@@ -3,7 +3,7 @@ import { type Destination, flatten, mergeMaps } from '../../config/document/flat
 import { escapeName, firstSegmentOf } from '../../config/document/member-paths.ts';
 import { KEPT_VALUE } from '../../config/document/sensitive.ts';
 import type { Shape } from '../../config/document/shape.ts';
-import { type ConfigMap, DocumentError, type JsonParser } from '../../config/document/tree.ts';
+import { DocumentError, type JsonParser } from '../../config/document/tree.ts';
 import { type Ambiguity, describeAmbiguity } from '../../config/document/unquoted.ts';
 import { flattenUntyped } from '../../config/document/untyped-file.ts';
 import { findInvisibleCharacter } from '../../src/text/json-fault.ts';
@@ -11,12 +11,16 @@ import { rejectRequest } from '../../src/wire/errors.ts';
 import { excerpt } from '../../src/wire/text.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import { findSpreadConditions } from './spring-conditions.ts';
+import { toSpringDocuments } from './spring-document.ts';
+import { mergeAsSpring } from './spring-merge.ts';
+import { selectByProfiles } from './spring-profiles.ts';
 import {
   type ConfigDocument,
   formatTruncatedList,
   InvisibleCharacterError,
   type ParseOptions,
   type Parser,
+  Positions,
   SettingsError,
 } from './tree.ts';
 
@@ -89,7 +93,11 @@ export async function parseSettings(
   format: SettingFormat,
   options: SettingsOptions,
 ): Promise<Map<string, string>> {
-  const layers = selectDocuments(await parseDocuments(text, format, options), options.documents);
+  const documents = selectDocuments(await parseDocuments(text, format, options), format, options.documents);
+  const layers = documents.map(({ root }) => {
+    if (root instanceof Map) return root;
+    throw new SettingsError('the top level is not a mapping, so its values have no names to use as keys');
+  });
   const segments = layers.flatMap(layer =>
     [...layer.keys()].flatMap(name => [firstSegmentOf(name), escapeName(name)]),
   );
@@ -114,10 +122,10 @@ export async function parseSettings(
     reportAmbiguities(ambiguities, options);
     return values;
   });
-  const conditions = findSpreadConditions(layers);
+  const conditions = spreadConditionsOf(documents, format);
   if (conditions.length > 0)
     options.warn(
-      `${formatTruncatedList(conditions)} of one document now applies to all, so Spring ignores every setting unless that condition holds; remove that key after the import, or import each document into its own prefix`,
+      `${formatTruncatedList(conditions)} of one document now applies to all, so Spring ignores every setting unless that condition holds; remove that key, and import with --profile in place of --document`,
     );
   const paths = [...settings.keys()].filter(name => MANGLED_WINDOWS_PATH.test(settings.get(name) ?? ''));
   if (paths.length > 0)
@@ -140,14 +148,43 @@ function reportAmbiguities(all: readonly Ambiguity[], { onAmbiguity, isMasked }:
   throw new SettingsError(messages.join('; '));
 }
 
-/** The syntax trees of a text. Throws a SettingsError if it is invalid or ambiguous. */
+/** The syntax trees of a text, or the one that its `profiles` give. Throws a SettingsError if it is invalid or ambiguous. */
 export async function parseDocuments(
   text: string,
   format: SettingFormat,
   options: ParseOptions,
 ): Promise<ConfigDocument[]> {
   const { parse } = await PARSERS[format]();
+  const { profiles } = options;
+  return parseWith(profiles === undefined ? parse : withProfiles(parse, format, profiles), text, options);
+}
+
+/** Like `parseDocuments`, for a caller that has loaded its parser. */
+export function parseWith(parse: Parser, text: string, options: ParseOptions): ConfigDocument[] {
   return asSettingsError(() => parseText(text.replace(/\r\n?/g, '\n'), parse, options));
+}
+
+/** A parser whose one document is what Spring makes of those for some profiles. */
+function withProfiles(parse: Parser, format: SettingFormat, profiles: readonly string[]): Parser {
+  return (text, options) => {
+    // In TOML or INI, a profile could be taken for the name of a section.
+    if (format !== 'yaml' && format !== 'properties')
+      throw new SettingsError('only YAML and properties files have Spring profiles; leave out the profile');
+    const positions = new Positions();
+    const documents = parse(text, {
+      ...options,
+      onMember(...member) {
+        positions.add(...member);
+        options.onMember?.(...member);
+      },
+    });
+    const selected = selectByProfiles(toSpringDocuments(documents, format === 'properties'), profiles);
+    const root = mergeAsSpring(selected, (copy, original, document) => {
+      const { line = document.line, span } = positions.get(original.parent, original.name) ?? {};
+      options.onMember?.(copy.parent, copy.name, line, span);
+    });
+    return [{ line: 1, root }];
+  };
 }
 
 export function rejectKeptValue(key: string): never {
@@ -162,7 +199,7 @@ export async function loadJsonParser(): Promise<JsonParser> {
   return (await import('./json.ts')).parseStoredJson;
 }
 
-function asSettingsError<Result>(convert: () => Result): Result {
+export function asSettingsError<Result>(convert: () => Result): Result {
   try {
     return convert();
   } catch (error) {
@@ -183,19 +220,18 @@ function parseText(text: string, parse: Parser, options: ParseOptions): ConfigDo
   }
 }
 
-function selectDocuments(documents: readonly ConfigDocument[], numbers?: readonly number[]): ConfigMap[] {
+function selectDocuments(
+  documents: readonly ConfigDocument[],
+  format: SettingFormat,
+  numbers?: readonly number[],
+): readonly ConfigDocument[] {
   if (numbers === undefined && documents.length > 1) {
     const lines = formatTruncatedList(documents.map(({ line }) => String(line)));
-    const conditions = findSpreadConditions(
-      documents.map(({ root }) => root).filter(root => root instanceof Map),
-    );
-    const alternative =
-      conditions.length > 0
-        ? `give each Spring profile its own file and layer, without ${formatTruncatedList(conditions)}`
-        : 'apply one over another with --document 1,2';
-    throw new SettingsError(
-      `it has ${documents.length} documents, at lines ${lines}; choose one with --document 1, or ${alternative}`,
-    );
+    const advice =
+      spreadConditionsOf(documents, format).length > 0
+        ? 'choose those of a Spring profile with --profile NAME'
+        : 'choose one with --document 1, apply one over another with --document 1,2, or merge all as Spring does with --profile default';
+    throw new SettingsError(`it has ${documents.length} documents, at lines ${lines}; ${advice}`);
   }
   const selected = numbers?.map(number => {
     const document = documents[number - 1];
@@ -204,10 +240,13 @@ function selectDocuments(documents: readonly ConfigDocument[], numbers?: readonl
       `it has ${formatCount(documents.length, 'document')}, so there is no document ${number}`,
     );
   });
-  return (selected ?? documents).map(({ root }) => {
-    if (root instanceof Map) return root;
-    throw new SettingsError('the top level is not a mapping, so its values have no names to use as keys');
-  });
+  return selected ?? documents;
+}
+
+function spreadConditionsOf(documents: readonly ConfigDocument[], format: SettingFormat): string[] {
+  const mappings = documents.filter(({ root }) => root instanceof Map);
+  if (mappings.length < 2) return [];
+  return asSettingsError(() => findSpreadConditions(toSpringDocuments(mappings, format === 'properties')));
 }
 
 /** The text of a file that is not UTF-8, in the traditional encoding of properties files. */

@@ -13,16 +13,38 @@ export interface ConfigDocument {
 /** The offsets of a value in the parsed text, with its quotes. */
 export type Span = readonly [start: number, end: number];
 
+export type Parent = ConfigMap | ConfigNode[];
+
 export interface ParseOptions {
   /** The numbers of the documents to read, starting at 1. Later ones override earlier ones. */
   readonly documents?: readonly number[] | undefined;
+  /** The Spring profiles that choose the documents, in place of `documents`. */
+  readonly profiles?: readonly string[] | undefined;
   /**
    * Reports the line of a member or a list item, and the span of a scalar. A TOML table or list has neither, nor has a
    * merged YAML entry.
    */
-  onMember?(parent: ConfigMap | ConfigNode[], name: string | number, line: number, span?: Span): void;
+  onMember?(parent: Parent, name: string | number, line: number, span?: Span): void;
   /** Reports something that does not prevent the import, but that the user may not expect. */
   warn(message: string): void;
+}
+
+interface Position {
+  readonly line: number;
+  readonly span: Span | undefined;
+}
+
+/** Collects what a parser reports to `onMember`. */
+export class Positions {
+  readonly #byParent = new Map<Parent, Map<string | number, Position>>();
+
+  readonly add = (parent: Parent, name: string | number, line: number, span?: Span): void => {
+    this.#byParent.set(parent, (this.#byParent.get(parent) ?? new Map()).set(name, { line, span }));
+  };
+
+  get(parent: Parent, name: string | number): Position | undefined {
+    return this.#byParent.get(parent)?.get(name);
+  }
 }
 
 /** Parses text whose lines end with LF. Throws a SettingsError if it is invalid or ambiguous. */

@@ -45,11 +45,11 @@ export async function readLayerValues(layer: Layer): Promise<LayerFile['values']
 }
 
 export async function readSourceOf(
-  { file, location, policy, prefix }: Layer,
+  { file, location, policy, prefix, profiles }: Layer,
   problems: Problems,
 ): Promise<SourceFile | undefined> {
   try {
-    return await readSourceFile(file, formatOf(file), writingRulesOf([policy], prefix).shape);
+    return await readSourceFile(file, { shape: writingRulesOf([policy], prefix).shape, profiles });
   } catch (error) {
     problems.add(location, describeFileError(error, file));
     return undefined;

@@ -15,6 +15,7 @@ import { RaftlineError } from '../../src/wire/errors.ts';
 import { type Field, key as text } from '../../src/wire/fields.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { type ListedPolicy, POLICY_OPS } from '../../src/wire/policy-ops.ts';
+import { parseProfiles } from '../formats/spring-profiles.ts';
 import { SettingsError } from '../formats/tree.ts';
 import { findNegation } from '../options/patterns.ts';
 import { containsName, directoryPrefix } from '../options/prefix.ts';
@@ -37,7 +38,14 @@ const { encrypt, keepVersions, partial, recipients } = POLICY_OPS['set-policy'].
 /** The settings at the top, which a layer may override. */
 const SHARED_SETTINGS = { schema: text, encrypt, keepVersions };
 export const TOP_SETTINGS = { name: text, ...SHARED_SETTINGS };
-export const LAYER_SETTINGS = { file: text, base: text, partial, recipients, ...SHARED_SETTINGS };
+export const LAYER_SETTINGS = {
+  file: text,
+  profile: text,
+  base: text,
+  partial,
+  recipients,
+  ...SHARED_SETTINGS,
+};
 
 interface SchemaFile {
   readonly file: string;
@@ -47,6 +55,7 @@ interface SchemaFile {
 interface Settings {
   readonly name?: string;
   readonly file?: string;
+  readonly profile?: readonly string[];
   readonly base?: string;
   readonly partial?: boolean;
   readonly recipients?: readonly string[];
@@ -58,6 +67,8 @@ interface Settings {
 export interface Layer {
   readonly prefix: string;
   readonly file: string;
+  /** The Spring profiles that choose the documents of its file. */
+  readonly profiles: readonly string[] | undefined;
   readonly schemaFile: string | undefined;
   /** The layers that readers merge it over, lowest first. */
   readonly bases: readonly Layer[];
@@ -83,7 +94,7 @@ export async function readManifest(
   problems: Problems,
 ): Promise<Manifest> {
   const path = flags.file ?? DEFAULT_MANIFEST;
-  const source = await readSourceFile(path, 'yaml').catch(error => {
+  const source = await readSourceFile(path, { format: 'yaml' }).catch(error => {
     throw new UsageError(`${problems.command}: ${describeFileError(error, path)}`);
   });
   return new ManifestReader(source, problems).read();
@@ -167,6 +178,7 @@ class ManifestReader {
   #readValue(path: string, name: string, value: unknown, field: Field<unknown>): unknown {
     // With these values, a layer drops a setting that it would inherit.
     if (name === 'schema' && value === null) return null;
+    if (name === 'profile') return this.#readProfiles(path, value);
     if ((field === encrypt || field === recipients) && Array.isArray(value) && value.length === 0) return [];
     try {
       field.check(value, name, Number.POSITIVE_INFINITY);
@@ -175,6 +187,12 @@ class ManifestReader {
       return this.#report(path, error.message);
     }
     return name === 'schema' ? this.#readSchema(path, this.#resolve(value as string)) : value;
+  }
+
+  #readProfiles(path: string, value: unknown): string[] | undefined {
+    const texts = [value].flat();
+    const profiles = texts.every(item => typeof item === 'string') ? parseProfiles(texts) : undefined;
+    return profiles ?? this.#report(path, '"profile" must be one or more names, such as prod or [prod, eu]');
   }
 
   #readSchema(path: string, file: string): SchemaFile | undefined {
@@ -212,6 +230,7 @@ class ManifestReader {
     const layer: Layer = {
       prefix,
       file: this.#resolve(file),
+      profiles: settings.profile,
       schemaFile: schema?.file,
       bases: base === undefined ? [] : [...base.bases, base],
       isPartial,

@@ -15,10 +15,16 @@ import {
   type SettingFormat,
   settingFormatsOf,
 } from '../formats/settings.ts';
-import { SettingsError, type Span } from '../formats/tree.ts';
+import { type Parent, Positions, SettingsError, type Span } from '../formats/tree.ts';
 
-type Parent = ConfigMap | ConfigNode[];
-type Positions = Map<Parent, Map<string | number, Omit<SourceMember, 'node'>>>;
+/** How a file is read. */
+interface SourceOptions {
+  /** By default, its extension decides. */
+  readonly format?: SettingFormat | undefined;
+  readonly shape?: Shape | undefined;
+  /** The Spring profiles that choose its documents. */
+  readonly profiles?: readonly string[] | undefined;
+}
 
 export interface SourceFile {
   readonly path: string;
@@ -28,6 +34,7 @@ export interface SourceFile {
   readonly text: string;
   /** Whether it has nothing but white space, not even a comment. */
   readonly isBlank: boolean;
+  readonly profiles: readonly string[] | undefined;
   readonly root: ConfigMap;
   /** By path, such as `users/0/name`. Objects and lists are members too. */
   readonly members: ReadonlyMap<string, SourceMember>;
@@ -45,19 +52,14 @@ interface SourceMember {
 }
 
 /** Throws an error for `describeFileError`. */
-export async function readSourceFile(
-  path: string,
-  format = formatOf(path),
-  shape?: Shape,
-): Promise<SourceFile> {
-  return parseSourceFile(path, readSmallFile(path), format, shape);
+export async function readSourceFile(path: string, options?: SourceOptions): Promise<SourceFile> {
+  return parseSourceFile(path, readSmallFile(path), options);
 }
 
 export async function parseSourceFile(
   path: string,
   bytes: Buffer,
-  format = formatOf(path),
-  shape?: Shape,
+  { format = formatOf(path), shape, profiles }: SourceOptions = {},
 ): Promise<SourceFile> {
   if (format === undefined)
     throw new SettingsError(
@@ -67,21 +69,22 @@ export async function parseSourceFile(
   const text = latin1 ?? decodeTextFile(bytes, path);
   if (text.length > MAX_SETTINGS_CHARS)
     throw new SettingsError(`it exceeds the limit of ${MAX_SETTINGS_CHARS} characters; split it into layers`);
-  const positions: Positions = new Map();
+  const positions = new Positions();
   const [first, second] = await parseDocuments(text, format, {
+    profiles,
     warn() {},
-    onMember: (parent, name, line, span) =>
-      positions.set(parent, (positions.get(parent) ?? new Map()).set(name, { line, span })),
+    onMember: positions.add,
   });
   if (second !== undefined)
     throw new SettingsError(
-      `line ${second.line} starts a second document; give each document its own file and layer`,
+      `line ${second.line} starts a second document; give the layer a Spring "profile", or each document its own file and layer`,
     );
   const warnings: string[] = [];
   const ambiguities: Ambiguity[] = [];
   // This also rejects a root that is no mapping, and aliases that would make the members too many to list.
   const texts = await parseSettings(text, format, {
     shape,
+    profiles,
     onAmbiguity: ambiguity => ambiguities.push(ambiguity),
     warn: message => warnings.push(message),
   });
@@ -93,6 +96,7 @@ export async function parseSourceFile(
     encoding: latin1 === undefined ? encodingOf(bytes) : 'latin1',
     text,
     isBlank: text.trim() === '',
+    profiles,
     root,
     members,
     texts: root.size === 0 ? new Map() : texts,
@@ -120,19 +124,25 @@ function* membersBelow(
     const path = directory + trimName(String(name));
     const below =
       node instanceof Map || Array.isArray(node) ? [...membersBelow(node, `${path}/`, positions)] : [];
-    const { line = below[0]?.[1].line, span } = positions.get(parent)?.get(name) ?? {};
+    const { line = below[0]?.[1].line, span } = positions.get(parent, name) ?? {};
     yield [path, { node, line, span }];
     yield* below;
   }
 }
 
-/** Such as `production.yaml:3`. If the file lacks the member, the line is that of the nearest object around it. */
+/** Such as `production.yaml:3`. */
 export function locate(file: SourceFile, path: string): string {
+  const line = lineOf(file, path);
+  return line === undefined ? file.path : `${file.path}:${line}`;
+}
+
+/** If the file lacks the member, the line is that of the nearest object around it. */
+export function lineOf({ members }: SourceFile, path: string): number | undefined {
   for (const names = path.split('/'); names.length > 0; names.pop()) {
-    const line = file.members.get(names.join('/'))?.line;
-    if (line !== undefined) return `${file.path}:${line}`;
+    const line = members.get(names.join('/'))?.line;
+    if (line !== undefined) return line;
   }
-  return file.path;
+  return undefined;
 }
 
 /** Why a file cannot be read or parsed. Throws any other error again. */

@@ -9,6 +9,7 @@ import {
   listProperties,
   listsOf,
   nameOf,
+  namesOfPath,
   type Property,
   SPRING_IDS,
 } from './reading/property-names.ts';
@@ -16,7 +17,7 @@ import { findReplacedItems, withoutReplacedItems } from './reading/replaced-list
 import type { ReadFinding } from './reading/warnings.ts';
 import type { Secret } from './secrets.ts';
 
-export { withoutReplacedItems };
+export { findOverriddenInSpring, namesOfPath, withoutReplacedItems };
 
 export interface PropertiesFile {
   /** Spring applies each document over the previous one. */

@@ -7,6 +7,7 @@ import { findFirstRecords, type TextChange } from '../../../config/document/outl
 import { RaftlineError } from '../../../src/wire/errors.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { loadJsonParser, rejectKeptValue } from '../../formats/settings.ts';
+import { parseProfiles } from '../../formats/spring-profiles.ts';
 import { identityOptionOf } from '../../options/identity.ts';
 import { containsName, keyPrefix } from '../../options/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../../program/command-context.ts';
@@ -43,6 +44,11 @@ const IMPORT_FLAGS = {
     type: 'string',
     value: 'FORMAT',
     about: `${FORMATS.join(', ')}; needed if the format cannot be detected`,
+  },
+  profile: {
+    type: 'strings',
+    value: 'NAME[,…]',
+    about: 'read the documents of a YAML or properties file that Spring Boot uses with these profiles',
   },
   document: {
     type: 'string',
@@ -85,7 +91,7 @@ export const importKeys = clientCommand({
   hasSession: true,
   about: 'writes keys from a file, a directory or another store',
   usage:
-    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--document N] [--prune] [--compare | --dry-run] [--diff-id ID]',
+    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--profile NAME | --document N] [--prune] [--compare | --dry-run] [--diff-id ID]',
   details: `The default is standard input. The input may be gzip-compressed. For configuration files that you keep in git,
 use raftline apply. To copy between environments, use raftline promote, because an import overwrites pinned keys and secrets.
 
@@ -119,6 +125,7 @@ status is 1 unless the diff still has that id. Only an import that fits in one r
 
   raftline import app.ndjson
   raftline import config.yaml --prefix /app/
+  raftline import application.yml --prefix /app/ --profile prod
   raftline import settings/ --prefix /app/ --prune --dry-run     what this would change
   consul kv export app/ | raftline import --prefix /
   etcdctl get --prefix / -w json | raftline import`,
@@ -138,6 +145,7 @@ status is 1 unless the diff still has that id. Only an import that fits in one r
         prefix: flags.prefix,
         format: parseFormatFlag(invocation),
         documents: parseDocumentFlag(invocation),
+        profiles: parseProfileFlag(invocation),
         asBytes: flags.bytes === true,
         rulesOf: async prefix => writingRulesOf(toClusterPolicies(await importer.policies()), prefix),
         prunes: flags.prune === true,
@@ -316,6 +324,16 @@ function parseDocumentFlag({ flags: { document } }: ImportInvocation): number[] 
   if (/^[1-9]\d*(?:,[1-9]\d*)*$/.test(document)) return document.split(',').map(Number);
   throw new UsageError(
     `import: --document must be numbers starting at 1, such as 2 or 1,2, not ${quoteIfNeeded(document)}`,
+  );
+}
+
+function parseProfileFlag({ flags: { profile, document } }: ImportInvocation): string[] | undefined {
+  if (profile === undefined) return undefined;
+  if (document !== undefined) throw new UsageError('import: --profile cannot be combined with --document');
+  const profiles = parseProfiles(profile);
+  if (profiles !== undefined) return profiles;
+  throw new UsageError(
+    `import: --profile must be names, such as prod or prod,eu, not ${JSON.stringify(profile.join(','))}`,
   );
 }
 

@@ -71,6 +71,8 @@ export interface SourceOptions {
   readonly format: Format | undefined;
   /** The documents to read from a configuration file that has several. */
   readonly documents: readonly number[] | undefined;
+  /** The Spring profiles that choose those documents. */
+  readonly profiles?: readonly string[] | undefined;
   /** Whether the files of a directory are binary data. */
   readonly asBytes?: boolean;
   /** What the policies say about the document of a prefix. It is called only for a configuration file. */
@@ -94,11 +96,16 @@ export async function openSource(from: string, options: SourceOptions): Promise<
       throw error;
     });
   }
-  if (options.format !== undefined || options.documents !== undefined) {
-    const flag = options.format === undefined ? '--document' : '--format';
+  const flag = options.format === undefined ? selectionFlagOf(options) : '--format';
+  if (flag !== undefined)
     throw new UsageError(`import: ${flag} applies only to a file; each file of a directory is a value`);
-  }
   return directorySource(from, directoryPrefix(options.prefix ?? '/'), options.asBytes === true);
+}
+
+/** The flag that chooses documents, if there is one. */
+function selectionFlagOf({ documents, profiles }: SourceOptions): string | undefined {
+  if (profiles !== undefined) return '--profile';
+  return documents === undefined ? undefined : '--document';
 }
 
 async function fileSource(from: string, input: RepeatableInput, options: SourceOptions): Promise<KeySource> {
@@ -111,8 +118,9 @@ async function fileSource(from: string, input: RepeatableInput, options: SourceO
   const text = () => (latin1 === undefined ? decodeText(bytes(), name) : Readable.from([latin1]));
   const layout = await detectLayout(from, options.format, text);
   const isSettings = layout.kind === 'settings';
-  if (!isSettings && options.documents !== undefined)
-    throw new UsageError('import: --document applies only to a configuration file');
+  const flag = selectionFlagOf(options);
+  if (!isSettings && flag !== undefined)
+    throw new UsageError(`import: ${flag} applies only to a configuration file`);
   const prefix = options.prefix ?? (isSettings ? '/' : '');
   if ('ignoredFields' in layout)
     warnings.add(
@@ -172,7 +180,7 @@ async function readSettings(
   chunks: AsyncIterable<string>,
   name: string,
   formats: readonly SettingFormat[],
-  { documents, format: chosenFormat }: SourceOptions,
+  { documents, profiles, format: chosenFormat }: SourceOptions,
   warnings: Set<string>,
   destination: Omit<SettingsOptions, 'warn'>,
 ): Promise<Map<string, string>> {
@@ -192,6 +200,7 @@ async function readSettings(
       const settings = await parseSettings(text, format, {
         ...destination,
         documents,
+        profiles,
         warn: message => warnings.add(message),
       });
       const paths = [...settings.keys()].filter(path => !hasOutlineName(path));

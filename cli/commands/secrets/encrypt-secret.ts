@@ -1,5 +1,5 @@
 /* `raftline secrets encrypt`. */
-import { existsSync } from 'node:fs';
+import { existsSync, realpathSync } from 'node:fs';
 import { judge } from '../../../client/config/review.ts';
 import { ClientError } from '../../../client/errors.ts';
 import {
@@ -38,7 +38,8 @@ const COMMAND = 'secrets encrypt';
 export async function encryptSecret(invocation: SecretsInvocation, context: CommandContext): Promise<number> {
   if (context.isPrompt) reject('cannot read a secret at the prompt; run it in a shell');
   const problems = new Problems(COMMAND);
-  const { key, layer, path } = await resolveSecretKey(invocation, problems);
+  const secretKey = await resolveSecretKey(invocation, problems);
+  const { key, layer } = secretKey;
   if (layer.recipients.length === 0)
     reject(
       `${layer.location}: ${layer.prefix} has no recipients; add the public key from raftline secrets keygen`,
@@ -49,7 +50,7 @@ export async function encryptSecret(invocation: SecretsInvocation, context: Comm
   const input = await readSecret(key);
   const decrypted = await decryptInput(invocation, key, input);
   const token = await tokenFor(context, decrypted ?? input, key, layer, place);
-  if (invocation.flags.write) await writeToken(invocation, { key, layer, path }, token);
+  if (invocation.flags.write) await writeToken(invocation, secretKey, token);
   else await printToken(invocation, token);
   return 0;
 }
@@ -120,15 +121,16 @@ function printToken({ flags }: SecretsInvocation, token: string): Promise<void> 
 
 async function writeToken(
   invocation: SecretsInvocation,
-  { key, layer: { file }, path }: SecretKey,
+  { key, layer, layers, path }: SecretKey,
   token: string,
 ): Promise<void> {
+  const { file, profiles } = layer;
   let location = file;
   try {
     // The file is read again, since it may have been saved while the prompt was waiting.
-    const source = await readSourceFile(file);
+    const source = await readSourceFile(file, { profiles });
     location = locate(source, path);
-    stageIfChanged(file, await replaceValue(source, path, token))?.commit();
+    stageIfChanged(file, await replaceValue(source, path, token, otherProfilesOf(layer, layers)))?.commit();
   } catch (error) {
     await printToken(invocation, token);
     reject(
@@ -139,6 +141,17 @@ async function writeToken(
   await printConfirmation(invocation, `${location}: ${quoteIfNeeded(key)} has a new token`);
 }
 
+/** The layers that read the same file with other profiles. One that lies over this layer is meant to get its values. */
+function otherProfilesOf(layer: Layer, layers: readonly Layer[]): Layer[] {
+  return layers.filter(
+    other =>
+      String(other.profiles) !== String(layer.profiles) &&
+      !other.bases.includes(layer) &&
+      existsSync(other.file) &&
+      realpathSync(other.file) === realpathSync(layer.file),
+  );
+}
+
 async function readSecret(key: string): Promise<string> {
   const input = process.stdin.isTTY
     ? await promptSecret(`Secret for ${quoteIfNeeded(key)} (one line): `)
@@ -146,7 +159,8 @@ async function readSecret(key: string): Promise<string> {
   if (process.stdin.isTTY && /^(?:-----BEGIN [A-Z ]+-----|\{)$/.test(input))
     reject('the prompt has read only the first line of a file; pass the file on standard input');
   const secret = isLineWithNewline(input) ? input.replace(/\r?\n/, '') : input;
-  if (secret.trim() === '') reject('the secret is blank; if there is none, write null in the file');
+  if (secret.trim() === '')
+    reject('the secret is blank; if there is none, remove its line, or write null in YAML or JSON');
   return secret;
 }
 

@@ -1,10 +1,19 @@
 /* Puts a token into the bytes of a file, so that its comments, layout and encoding stay. */
 import { leavesOf } from '../../../config/engine/secrets.ts';
 import { SettingsError, type Span } from '../../formats/tree.ts';
+import type { Layer } from '../../manifest/manifest.ts';
 import { encodeLike, formatOf, parseSourceFile, type SourceFile } from '../../manifest/source-file.ts';
 
-/** The file with a token as the value at a path. Throws a `SettingsError` that says why this is not possible. */
-export async function replaceValue(source: SourceFile, path: string, token: string): Promise<Buffer> {
+/**
+ * The file with a token as the value at a path. `others` are the layers of that file whose values must not change.
+ * Throws a `SettingsError` that says why this is not possible.
+ */
+export async function replaceValue(
+  source: SourceFile,
+  path: string,
+  token: string,
+  others: readonly Pick<Layer, 'prefix' | 'profiles'>[] = [],
+): Promise<Buffer> {
   const { bytes, text } = source;
   const [start, end] = spanOf(source, path);
   // Counting from the end leaves a byte-order mark in place.
@@ -15,10 +24,17 @@ export async function replaceValue(source: SourceFile, path: string, token: stri
     encodeLike(source, spellToken(source, [start, end], token)),
     bytes.subarray(byteOffsetOf(end)),
   ]);
-  const holders = await findHolders(source.path, result, token);
+  const holders = await findHolders(source.path, result, token, source.profiles);
   if (!holders.includes(path)) throw new SettingsError('a token would not be read as its value there');
   const other = holders.find(holder => holder !== path);
   if (other !== undefined) throw new SettingsError(`it shares its value with ${other} through an alias`);
+  for (const { prefix, profiles } of others) {
+    const before = await findHolders(source.path, bytes, token, profiles);
+    if ((await findHolders(source.path, result, token, profiles)).length > before.length)
+      throw new SettingsError(
+        `${prefix} reads that line too, and only a document for one profile keeps them apart`,
+      );
+  }
   return result;
 }
 
@@ -53,9 +69,14 @@ function spellToken({ path, text }: SourceFile, [start, end]: Span, token: strin
 }
 
 /** The paths at which `apply` would find the token. None if it could not read the file. */
-async function findHolders(file: string, bytes: Buffer, token: string): Promise<string[]> {
+async function findHolders(
+  file: string,
+  bytes: Buffer,
+  token: string,
+  profiles: SourceFile['profiles'],
+): Promise<string[]> {
   try {
-    const { texts } = await parseSourceFile(file, bytes);
+    const { texts } = await parseSourceFile(file, bytes, { profiles });
     const leaves = [...texts].flatMap(([path, value]) => leavesOf(path, value, ({ text }) => text === token));
     return leaves.map(({ key }) => key);
   } catch (error) {

@@ -9,6 +9,8 @@ import type { SecretsInvocation } from './flags.ts';
 export interface SecretKey {
   readonly key: string;
   readonly layer: Layer;
+  /** All layers of the manifest. */
+  readonly layers: readonly Layer[];
   /** The path of its member in the layer's file. */
   readonly path: string;
 }
@@ -27,5 +29,10 @@ export async function resolveSecretKey(
       `${problems.command}: KEY must be below one of the layers ${layers.map(({ prefix }) => prefix).join(', ')}`,
     );
   const name = key.slice(layer.prefix.length);
-  return { key, layer, path: formatOf(layer.file) === 'properties' ? name.replaceAll('.', '/') : name };
+  return {
+    key,
+    layer,
+    layers,
+    path: formatOf(layer.file) === 'properties' ? name.replaceAll('.', '/') : name,
+  };
 }

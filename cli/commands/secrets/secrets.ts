@@ -32,7 +32,7 @@ it is. In KEY, an item of a list is named by its index. docs/reference/apply.md 
 file.
 
 With --write, the token replaces the value of KEY in the layer's file, and no other byte changes. The file must have that member, with
-a blank or a value of one line. Otherwise the token is printed, an error says why, and the exit status is 2.
+a blank or a value of one line that no other profile reads. Otherwise the token is printed, an error says why, and the exit status is 2.
 
 "secrets decrypt" prints the secret of KEY's token in the layer's file, with a newline if it is a single line. It exits with 1 if the
 file has no such token.

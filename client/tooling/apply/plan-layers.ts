@@ -35,6 +35,8 @@ export interface WantedLayer {
   readonly policy: ListedPolicy;
   /** The patterns of its secrets, which `policy` has only if it has recipients. */
   readonly encrypt?: readonly string[];
+  /** Set if the manifest chooses among the documents of its file. */
+  readonly profiles?: readonly string[] | undefined;
   /** By key, with the outlines. */
   readonly values: ReadonlyMap<string, string>;
   /** Set if its keys, its policy and its record are to be removed. `except` has the overlapping layers, whose keys stay. */
@@ -178,7 +180,10 @@ function planLayer<Layer extends WantedLayer>(
   // A removal also takes the settings that no file can have.
   const settings = removal ? flatSettingsOf(storedPolicy, POLICY_SETTINGS) : stored.settings;
   const changes = changesBetween({ ...stored, settings }, wanted);
-  const roles = { changed: changedRolesOf(writes, changes), drifted: unrecordedRolesOf(record, stored) };
+  const roles = {
+    changed: changedRolesOf(layer, writes, changes),
+    drifted: unrecordedRolesOf(record, stored),
+  };
   const drift = driftOf(record, stored, wanted);
   return {
     ...planned,
@@ -217,12 +222,20 @@ function wantedValuesOf({ prefix, bases, values }: WantedLayer, hasBaseKey: bool
   return wanted;
 }
 
-/** The roles of the files that a change comes from. It is the manifest that names a base, and adds or removes a schema. */
-function changedRolesOf(writes: readonly Write[], { settings }: LayerChanges): FileRole[] {
+/**
+ * The roles of the files that a change comes from. It is the manifest that names a base, adds or removes a schema, and
+ * chooses the documents of a file.
+ */
+function changedRolesOf(
+  { profiles }: WantedLayer,
+  writes: readonly Write[],
+  { settings }: LayerChanges,
+): FileRole[] {
   const roles = settings.map(
     ({ path, before, after }): FileRole => (path === 'schema' && before && after ? 'schema' : 'manifest'),
   );
   const ofWrites = writes.map(({ key }): FileRole => (isBaseKey(key) ? 'manifest' : 'layer'));
+  if (profiles !== undefined && writes.length > 0) ofWrites.push('manifest');
   return FILE_ROLES.filter(role => ofWrites.includes(role) || roles.includes(role));
 }
 

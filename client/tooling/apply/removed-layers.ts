@@ -5,7 +5,7 @@ import { listRecordedPrefixes } from './applied-layers.ts';
 import type { WantedLayer } from './plan-layers.ts';
 import { parseProvenance } from './provenance.ts';
 
-export type RemovedLayer = Required<WantedLayer>;
+export type RemovedLayer = Required<Omit<WantedLayer, 'profiles'>>;
 
 /** `declared` has the prefixes in the manifest. Only the records that the user may read are searched. */
 export async function findRemovedLayers(

@@ -134,13 +134,6 @@ export function tokensOfStored(key: string, value: string, recipients: readonly 
   }));
 }
 
-/** The tokens in a value that are damaged, or are for other recipients. */
-export function outdatedTokensOf(key: string, value: string, recipients: readonly string[]): ValuePart[] {
-  return tokenPartsOf(key, value).filter(
-    ({ text }) => parseToken(text)?.recipientsDigest !== digestOf(recipients),
-  );
-}
-
 /** A token with the same secret for other recipients; undefined if it is damaged. Rejects if the identity cannot read it. */
 export async function rotateToken(
   { key, text }: ValuePart,

@@ -44,7 +44,7 @@ const LIST_INDEX = /^\[(?:0|[1-9]\d*)\]$/;
 export const SPRING_IDS = [relaxedIdOf, mapKeyIdOf];
 
 /** The properties that a later layer overrides for Spring, from another path. */
-export function findOverriddenInSpring(all: readonly Property[]): Set<Property> {
+export function findOverriddenInSpring<Key extends NamedKey>(all: readonly Key[]): Set<Key> {
   return new Set(SPRING_IDS.flatMap(idOf => [...findOverridden(all, idOf)]));
 }
 

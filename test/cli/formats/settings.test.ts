@@ -200,7 +200,7 @@ describe('reading settings from configuration files', () => {
   it('the error for several documents suggests merging them, unless they are Spring profiles', async () => {
     expect(await rejectionOf('a: 1\n---\na: 2', 'yaml')).to.include('--document 1,2');
     expect(await rejectionOf('a: 1\n---\nspring.config.activate.on-profile: dev\na: 2', 'yaml'))
-      .to.include('its own file and layer, without spring.config.activate.on-profile')
+      .to.include('--profile NAME')
       .and.not.include('--document 1,2');
   });
 
@@ -208,7 +208,11 @@ describe('reading settings from configuration files', () => {
     expect(await read('a=1\n#---\nb=2', 'properties')).to.deep.equal({ a: '1', b: '2' });
     expect(await read('a=1\n#---\nb=2', 'properties', [2])).to.deep.equal({ b: '2' });
     expect(await read('a=1\nb=1\n!---\nb=2', 'properties', [1, 2])).to.deep.equal({ a: '1', b: '2' });
-    for (const text of ['a=1\n#---\na=2', 'a=1\n#---\nspring.config.activate.on-profile=dev\nb=2'])
+    for (const text of [
+      'a=1\n#---\na=2',
+      'a=1\n#---\nspring.profiles=dev',
+      'a=1\n#---\nspring.config.activate.on-profile=dev\nb=2',
+    ])
       expect(await rejectionOf(text, 'properties')).to.include('2 documents, at lines 1, 2');
   });
 

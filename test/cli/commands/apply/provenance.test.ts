@@ -691,6 +691,18 @@ describe(
         expect(await applyRenamed('main')).to.include({ status: 0, err: '' });
       });
 
+      long.it('keeps an old checkout from returning to the profile that it names', async () => {
+        repo.write({ 'app.yaml': 'spring.profiles: small\nsize: 1\n---\nspring.profiles: large\nsize: 2\n' });
+        repo.replace('raftline.yaml', 'app.yaml', 'app.yaml, profile: small');
+        git('commit', '--all', '-m', 'profiles');
+        await repo.apply();
+        repo.replace('raftline.yaml', 'small', 'large');
+        git('commit', '--all', '-m', 'grow');
+        await repo.apply();
+        git('checkout', 'HEAD~');
+        await repo.expectNoWrite(1, MISSING);
+      });
+
       long.it('is recorded without the files if the data needs their room', async () => {
         const layers = Array.from({ length: 20 }, (_, index) => `  /${index}/: { file: app.yaml }\n`);
         // This leaves room for the keys and the commit of each layer, but not for two blobs with their commits.
