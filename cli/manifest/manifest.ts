@@ -9,14 +9,12 @@ import { checkSchemaText } from '../../config/schema/schema-text.ts';
 import { runToCompletion } from '../../server/state/work.ts';
 import { readSmallFile } from '../../src/files/small-file.ts';
 import { decodeTextFile } from '../../src/files/text-file.ts';
-import { describeJsonFault } from '../../src/text/json-fault.ts';
 import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { type Field, key as text } from '../../src/wire/fields.ts';
-import { parseJson } from '../../src/wire/json.ts';
 import { type ListedPolicy, POLICY_OPS } from '../../src/wire/policy-ops.ts';
+import { schemaJsonOf } from '../formats/schema-file.ts';
 import { parseProfiles } from '../formats/spring-profiles.ts';
-import { SettingsError } from '../formats/tree.ts';
 import { findNegation } from '../options/patterns.ts';
 import { containsName, directoryPrefix } from '../options/prefix.ts';
 import { type Flags, type Invocation, UsageError } from '../program/command-spec.ts';
@@ -197,8 +195,7 @@ class ManifestReader {
 
   #readSchema(path: string, file: string): SchemaFile | undefined {
     try {
-      const json = decodeTextFile(readSmallFile(file), file);
-      if (parseJson(json) === undefined) throw new SettingsError(`invalid JSON${describeJsonFault(json)}`);
+      const json = schemaJsonOf(file, decodeTextFile(readSmallFile(file), file));
       for (const problem of runToCompletion(checkSchemaText(json)).problems)
         this.#problems.add(file, problem);
       return { file, text: JSON.stringify(JSON.parse(json)) };

@@ -42,7 +42,7 @@ export function storedJsonOf({ text, spelling }: Literal, stored: unknown, place
 }
 
 /** The advice to a user, which has both spellings unless the value must not be shown. */
-export function describeAmbiguity({ literal }: Ambiguity, isMasked: boolean): string {
+export function describeAmbiguity({ literal }: Pick<Ambiguity, 'literal'>, isMasked: boolean): string {
   const { spelling, text, isWord } = literal;
   if (isMasked)
     return 'has an unquoted value that YAML parsers read differently; write true, false or a number without a leading zero, or put it in quotes';

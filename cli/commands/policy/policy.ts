@@ -7,13 +7,12 @@ import { checkSchemaText } from '../../../config/schema/schema-text.ts';
 import { runToCompletion } from '../../../server/state/work.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
-import { describeJsonFault } from '../../../src/text/json-fault.ts';
-import { parseJson } from '../../../src/wire/json.ts';
 import { MAX_KEPT_VERSIONS } from '../../../src/wire/limits.ts';
 import type { Violation } from '../../../src/wire/policy-ops.ts';
 import { recipientProblem } from '../../../src/wire/recipients.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { endsWithName } from '../../../src/wire/text.ts';
+import { SettingsError } from '../../formats/tree.ts';
 import { parsePatterns } from '../../options/patterns.ts';
 import { containsName, keyPrefix } from '../../options/prefix.ts';
 import { readInput } from '../../program/arguments.ts';
@@ -45,7 +44,7 @@ const SETTING_FLAGS = {
   schema: {
     type: 'string',
     value: 'FILE',
-    about: 'reject values that violate this JSON Schema',
+    about: 'reject values that violate this JSON Schema, which is YAML if FILE ends in .yaml or .yml',
   },
   partial: {
     type: 'boolean',
@@ -125,7 +124,7 @@ key would lose its encryption, its mask or its pin, or if a new glob misses one 
   },
   {
     async set(invocation, { client }) {
-      const change = parseSettings(invocation);
+      const change = await parseSettings(invocation);
       const prefix = await resolvePrefix(invocation, client);
       await reviewPatterns(client, prefix, change, { kind: 'policy', isConfirmed: invocation.flags.yes });
       const reply = await notingLosses(invocation, client, prefix, () => client.setPolicy(prefix, change));
@@ -261,7 +260,7 @@ async function resolvePrefix({ args: [subcommand, prefix] }: Invocation, client:
   return (await client.policies()).some(policy => policy.prefix === prefix) ? prefix : keyPrefix(prefix);
 }
 
-function parseSettings(invocation: Invocation<typeof SETTING_FLAGS>): PolicyChange {
+async function parseSettings(invocation: Invocation<typeof SETTING_FLAGS>): Promise<PolicyChange> {
   const { args, flags } = invocation;
   const names = namesOf(SETTING_FLAGS);
   if (names.every(name => flags[name] === undefined))
@@ -278,7 +277,7 @@ function parseSettings(invocation: Invocation<typeof SETTING_FLAGS>): PolicyChan
     ...(partial !== undefined && { partial }),
     ...(keepLeased !== undefined && { keepLeased }),
     ...(schema !== undefined && {
-      schema: schema === 'none' ? null : readSchema(invocation, schema),
+      schema: schema === 'none' ? null : await readSchema(invocation, schema),
     }),
     ...(count !== undefined && { keepVersions: count === 'none' ? null : parseVersionCount(count) }),
     ...globs('sensitive'),
@@ -311,8 +310,8 @@ function parseSwitch(
 }
 
 /** The node gets the schema without its white space, so only this command can name the lines of the file. */
-function readSchema(invocation: Invocation, file: string): string {
-  const text = readJsonFile(file);
+async function readSchema(invocation: Invocation, file: string): Promise<string> {
+  const text = await readAsJson(file);
   const { problems, ignored } = runToCompletion(checkSchemaText(text));
   const name = quoteIfNeeded(file);
   for (const problem of problems) printError(`policy set: ${name}: ${problem}`);
@@ -325,10 +324,16 @@ function readSchema(invocation: Invocation, file: string): string {
   return JSON.stringify(JSON.parse(text));
 }
 
-function readJsonFile(file: string): string {
+async function readAsJson(file: string): Promise<string> {
   const text = decodeTextFile(readInput('policy set: ', file, readSmallFile), file);
-  if (parseJson(text) !== undefined) return text;
-  throw new UsageError(`policy set: ${quoteIfNeeded(file)} is not valid JSON${describeJsonFault(text)}`);
+  // The other subcommands need no YAML parser.
+  const { schemaJsonOf } = await import('../../formats/schema-file.ts');
+  try {
+    return schemaJsonOf(file, text);
+  } catch (error) {
+    if (!(error instanceof SettingsError)) throw error;
+    throw new UsageError(`policy set: ${quoteIfNeeded(file)}: ${error.message}`);
+  }
 }
 
 function parseVersionCount(text: string): number {
