@@ -1,6 +1,5 @@
 import type { Client } from '../../../client/client.ts';
 import { RECORD_PREFIX, recordDirectoryOf } from '../../../client/config/layer-records.ts';
-import { ignoreUnhandled } from '../../../client/context/context.ts';
 import { hasCode, ignoring } from '../../../client/errors.ts';
 import {
   changesPolicy,
@@ -83,7 +82,9 @@ permission for both. Only a changed policy needs all permissions.
       return 0;
     }
     const { client } = context;
-    const search = ignoreUnhandled(selectRemovedLayers(invocation, client, manifest));
+    const search = selectRemovedLayers(invocation, client, manifest);
+    // It is awaited later, unless the run fails before.
+    search.catch(() => {});
     // Without --prune, the search for removed layers only warns, so the comparison need not wait for it.
     const layers = flags.prune ? [...wanted, ...(await search)] : wanted;
     try {
