@@ -241,7 +241,7 @@ export class Election {
   /** Returns false if the message must be dropped. */
   checkTerm(from: string, message: Message): boolean {
     // Beyond Figure 2: two kinds of messages do not start their term.
-    if (message.term > this.#state.term && this.#isDisruptive(message)) return false;
+    if (message.term > this.#state.term && this.#isDisruptive(from, message)) return false;
     if (message.term > this.#state.term && isAboutFutureTerm(message)) return true;
     const isCurrent = this.#compareTerms(from, message);
     this.#backoff.update();
@@ -291,8 +291,10 @@ export class Election {
   // The other extensions.
 
   /** Leader stickiness: a node that has recently heard from its leader ignores candidates (thesis §4.2.3). */
-  #isDisruptive(message: Message): boolean {
+  #isDisruptive(from: string, message: Message): boolean {
     if (message.type !== 'request-vote' || message.transfer) return false;
+    // A leader that asks for votes has stepped down, so there is nobody to protect.
+    if (from === this.#state.leader) return false;
     return this.#state.leader !== null && this.#electionElapsed < this.#timing.electionTicks;
   }
 

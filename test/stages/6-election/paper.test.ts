@@ -520,6 +520,11 @@ describe(ourChoice('stage 6: disruptive servers (§6, thesis §4.2.3)'), () => {
       expect(requestVote(cluster, 'n3', voteRequest(9, [99, 9], pre))).to.include({ granted: true });
     });
 
+    it(`a follower grants a ${pre ? 'pre-vote' : 'vote'} to its own leader, which must have stepped down`, () => {
+      const cluster = clusterWithLeader();
+      expect(requestVote(cluster, 'n1', voteRequest(2, [1, 1], pre))).to.include({ granted: true });
+    });
+
     it(`a leader ignores a ${pre ? 'pre-vote' : 'vote'} request`, () => {
       const cluster = clusterWithLeader();
       cluster.step('n3', 'n1', voteRequest(9, [99, 9], pre));
