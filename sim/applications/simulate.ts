@@ -18,6 +18,7 @@ import {
 } from './application.ts';
 import { checkMove } from './availability/move.ts';
 import { Outage } from './availability/outage.ts';
+import { checkPausingFollower } from './availability/pausing-follower.ts';
 import { checkGracefulRestart } from './availability/restart.ts';
 import { Cluster } from './cluster.ts';
 import { coordinationWorkloads, EXPIRY_MARGIN_MS, LEASED_PREFIXES } from './coordination.ts';
@@ -172,6 +173,7 @@ class Deployment {
     if (cluster.members.length > 3 && run.rng.chance(0.5)) await checkMove(run, cluster, administrator);
     await administrator.close();
     if (run.rng.chance(0.2)) await checkGracefulRestart(run, cluster);
+    if (run.violation === undefined && run.rng.chance(0.25)) await checkPausingFollower(run, cluster);
     if (run.violation === undefined) run.delaysMs = await checkTimeliness(run, cluster);
     if (run.violation === undefined) run.recoveryMs = await new Outage(run, cluster).play();
   }

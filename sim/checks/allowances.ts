@@ -18,6 +18,12 @@ export const ALLOWANCES = {
     statement:
       'A load balancer sends a new connection to a broken node. | one request timeout each time, usually 2 s or less',
   },
+  /** The whole gap, and not an addition to the promised time. */
+  pausingFollower: {
+    pauses: 2,
+    marginMs: 1_000,
+    statement: 'writes wait for at most twice the pause plus a second',
+  },
   /** With fsyncs of 2 s. */
   preferredHandover: {
     delayMs: 50_000,

@@ -37,8 +37,8 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'availability: the back-off of elections outlasts a repair',
     file: STALL_POLL_FILE,
-    find: 'this.#health.isDiskFast',
-    replace: 'false',
+    find: 'return this.#health.isDiskFast',
+    replace: 'return false',
     morePatches: [
       { file: 'stages/8-membership/raft.js', find: 'this.election.onLinkUp(peer);', replace: '' },
     ],
@@ -46,6 +46,16 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
       file: 'test/sim/stall-poll.test.js',
       title: 'ends a back-off when a partition heals without a new connection',
     },
+  },
+  {
+    name: 'availability: a follower that pauses protects its leader from that very leader',
+    file: STALL_POLL_FILE,
+    find: 'asker === leader',
+    replace: 'false',
+    morePatches: [
+      { file: 'stages/6-election/election.js', find: 'from === this.#state.leader', replace: 'false' },
+    ],
+    caughtBy: 'writes and locks outlast a follower that keeps pausing for 2100 to 2500 ms',
   },
   {
     name: 'availability: heartbeats keep a leader that cannot commit',

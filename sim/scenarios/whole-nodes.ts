@@ -4,6 +4,7 @@
  */
 import { checkMove } from '../applications/availability/move.ts';
 import { MAX_UNLUCKY_CONNECTIONS, Outage } from '../applications/availability/outage.ts';
+import { checkPausingFollower, PAUSE_RANGES } from '../applications/availability/pausing-follower.ts';
 import { Cluster } from '../applications/cluster.ts';
 import type { Machine } from '../applications/machine.ts';
 import { LONG_TURN_MS } from '../applications/recovery/contest.ts';
@@ -52,6 +53,13 @@ export const WHOLE_NODE_SCENARIOS: Readonly<Record<string, Play>> = {
       survivor: 'is left alone',
       unluckyConnections: MAX_UNLUCKY_CONNECTIONS,
     }).play(),
+  ),
+
+  ...Object.fromEntries(
+    PAUSE_RANGES.map(range => [
+      `writes and locks outlast a follower that keeps pausing for ${range.join(' to ')} ms`,
+      onCluster((run, cluster) => checkPausingFollower(run, cluster, range)),
+    ]),
   ),
 
   'a leader whose large packets are lost is replaced': onCluster((_run, cluster) => {

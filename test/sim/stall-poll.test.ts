@@ -106,6 +106,38 @@ slow.describe('a healthy majority', () => {
     });
   });
 
+  for (const pauseMs of [1_100, 1_400, 2_200])
+    it(`commits as soon as a follower that it needs resumes from a pause of ${pauseMs} ms`, () => {
+      play(3, driver => {
+        const follower = driver.node(2);
+        driver.world.kill(driver.node(3));
+        follower.process?.loop.pause();
+        driver.elapse(pauseMs);
+        expect(driver.node(1).raft?.state.role, 'the role of n1').not.to.equal('leader');
+        follower.process?.loop.resume();
+        expectCommitWithin(driver, 50);
+      });
+    });
+
+  for (const [fsyncMs, answerCount] of [
+    [0, 1],
+    [600, 0],
+  ] as const)
+    it(`${answerCount > 0 ? 'agrees' : 'does not agree'} at once to elect a leader that has resigned, if fsync takes ${fsyncMs} ms`, () => {
+      play(3, driver => {
+        const { world } = driver;
+        driver.node(2).disk.throttleUs = fsyncMs * MS;
+        driver.elapse(2_000);
+        world.kill(driver.node(3));
+        const answers = driver.holdMessages((from, _to, message) => from === 'n2' && 'waiting' in message);
+        driver.dropMessages((from, _to, message) => from === 'n2' && !('waiting' in message));
+        driver.waitUntil(() => driver.node(1).raft?.state.role !== 'leader', 'n1 resigns');
+        driver.elapse(20);
+        expect(answers.count(), 'the answers of n2').to.equal(answerCount);
+        driver.clearFilters();
+      });
+    });
+
   it('does not elect a learner, even if no voter gets to ask', () => {
     play(3, driver => {
       const { world } = driver;

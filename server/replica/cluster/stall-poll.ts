@@ -29,6 +29,10 @@ interface Wait {
  * So a node that has waited too long asks the others, with a PreVote that changes nothing. If a majority is waiting
  * although their own disks are not the reason, it starts an election at once. A working leader cannot be deposed in this
  * way, since it commits whatever a majority has stored. Safety does not depend on when a node campaigns.
+ *
+ * A leader that has lost its majority asks without waiting. A follower that was only paused then finds the question when
+ * it resumes, and elects that leader again before its next pause. A more patient CheckQuorum would save these elections,
+ * but a leader that is really cut off would go on counting down leases, and its heartbeats could hold up a successor.
  */
 export class StallPoll {
   readonly #context: Context;
@@ -36,6 +40,8 @@ export class StallPoll {
   readonly #electionTicks: number;
   readonly #random: () => number;
   #wait: Wait | undefined;
+  /** The last term in which this node led. */
+  #ledTerm: number | undefined;
 
   constructor(context: Context, health: Health, { electionTicks }: Timing, random: () => number) {
     this.#context = context;
@@ -57,7 +63,14 @@ export class StallPoll {
   /** Undefined unless the wait goes on, and has taken too long. */
   get #overdue(): Standstill | undefined {
     const wait = this.#ongoingWait;
-    return wait && wait.ticks >= PATIENCE_ELECTION_TIMEOUTS * this.#electionTicks ? wait.for : undefined;
+    const patienceTicks = this.#hasResigned ? 0 : PATIENCE_ELECTION_TIMEOUTS * this.#electionTicks;
+    return wait && wait.ticks >= patienceTicks ? wait.for : undefined;
+  }
+
+  /** Whether this node has stepped down as the leader, and knows of no election since. */
+  get #hasResigned(): boolean {
+    const { role, term } = this.#context.state;
+    return role !== 'leader' && term === this.#ledTerm;
   }
 
   get #ongoingWait(): Wait | undefined {
@@ -70,7 +83,8 @@ export class StallPoll {
 
   tick(): void {
     const { state, core } = this.#context;
-    const { term, commitIndex } = state;
+    const { role, term, commitIndex } = state;
+    if (role === 'leader') this.#ledTerm = term;
     const standstill = this.#standstill;
     this.#wait =
       this.#ongoingWait ??
@@ -79,8 +93,9 @@ export class StallPoll {
     const overdue = this.#overdue;
     // The stages with a fixed leader have no election timer.
     if (overdue === undefined || core.election.timer === undefined || !core.membership.mayCampaign) return;
+    const hasJustResigned = this.#hasResigned && this.#wait?.ticks === 1;
     // About twice per election timeout, at random, so that two nodes rarely split the vote.
-    if (this.#random() * this.#electionTicks < 2) this.#poll(overdue);
+    if (hasJustResigned || this.#random() * this.#electionTicks < 2) this.#poll(overdue);
   }
 
   #poll(awaits: Standstill): void {
@@ -112,12 +127,7 @@ export class StallPoll {
   #onPoll(from: string, request: ExtendedRequestVote): void {
     const { state, core, transport } = this.#context;
     const { term, awaits } = request;
-    // The back-off is there for slow disks, so only fast ones may cut it short.
-    const isWaiting =
-      state.leader === null
-        ? awaits === 'commit' || this.#standstill !== undefined
-        : this.#overdue !== undefined;
-    if (!isWaiting || !core.election.isUpToDate(request)) return;
+    if (!this.#isWaitingToo(from, awaits) || !core.election.isUpToDate(request)) return;
     // A broken node may keep raising the term of only some voters. The answer lets the others skip those terms.
     if (term <= state.term && this.#standstill !== 'election') return;
     const vote: ExtendedVote = {
@@ -128,6 +138,14 @@ export class StallPoll {
       waiting: true,
     };
     transport.send(from, vote);
+  }
+
+  /** The back-off is there for slow disks, so only fast ones may cut it short. */
+  #isWaitingToo(asker: string, awaits: Standstill | undefined): boolean {
+    const { leader } = this.#context.state;
+    if (leader === null) return awaits === 'commit' || this.#standstill !== undefined;
+    // A leader that asks has stepped down, which a follower that keeps pausing is slow to notice by itself.
+    return this.#overdue !== undefined || (asker === leader && this.#health.isDiskFast);
   }
 
   #onAgreement(from: string, term: number): void {
