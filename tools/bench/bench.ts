@@ -14,6 +14,7 @@ import { GRPC_TABLE, grpcTable } from './grpc-table.ts';
 import { LEADER_LOSS_TABLE, leaderLossFigure } from './leader-loss.ts';
 import { LEASES_TABLE, leasesFigure } from './leases.ts';
 import { type Measurement, measureTable, type Plan } from './measure.ts';
+import { PAUSING_FOLLOWER_TABLE, pausingFollowerFigure } from './pausing-follower.ts';
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
 import { slowFigure } from './slow.ts';
@@ -60,6 +61,7 @@ const QUICK_FLEET = {
 };
 /** The kills of each kind in the table `leader-loss`. */
 const LEADER_LOSS_KILLS = { full: 15, quick: 3 };
+const PAUSING_FOLLOWER_ROUNDS = { full: 3, quick: 1 };
 /** For the time estimate, summed over all subjects. */
 const FLEET_SECONDS = { round: 25, application: 0.005, kill: 5, hang: 7, user: 1, rest: 10 };
 
@@ -76,11 +78,11 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 
   --quick          fewer and shorter rounds
   --table NAME,…   only these tables: limit, etcd, open, values, security, grpc, snapshots, crowds, restart, slow,
-                   discovery, first-write, render, workloads, fleet, leases, leader-loss
+                   discovery, first-write, render, workloads, fleet, leases, leader-loss, pausing-follower
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
                    table "fleet" has the parts start, users, failover, rest, registered, crowd, idle and disk
-  --rounds N       the number of rounds for the tables "workloads" (default 1), "fleet" (default 3) and "leader-loss"
-                   (default ${LEADER_LOSS_KILLS.full}). They need Go
+  --rounds N       the number of rounds for the tables "workloads" (default 1), "fleet" (default 3), "leader-loss"
+                   (default ${LEADER_LOSS_KILLS.full}) and "pausing-follower" (default ${PAUSING_FOLLOWER_ROUNDS.full}). They need Go
   --applications N the size of the fleet (default 5000, or 500 with --quick)
   --etcd PATH      the etcd binary to compare with (default: built with Go, or else found on PATH)
   --directory DIR  where the nodes keep their data during the run. It must be on a real disk, or fsync costs nothing
@@ -91,8 +93,8 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 Each of these flags measures something else instead:
 
   --beside PROGRAM compares this version with another one, such as ../before/dist/raftline.cjs. Its tables are "beside"
-                   and "beside-values", and it adds that version to the tables "fleet", "leases", "leader-loss"
-                   and "grpc"
+                   and "beside-values", and it adds that version to the tables "fleet", "leases", "leader-loss",
+                   "pausing-follower" and "grpc"
   --table features each feature through each interface, at a usual size and at ten times that: CPU time and peak memory,
                    worst first. Exits with 1 if a row fails, or if its CPU time grows more than 15 times with its input,
                    or 1.5 times with unrelated data. A row takes a few seconds. This needs Linux
@@ -240,11 +242,13 @@ async function main(): Promise<void> {
   const hasGrpc = flags.tables?.includes(GRPC_TABLE) ?? isDefaultSuite;
   const hasLeases = flags.tables?.includes(LEASES_TABLE) ?? isDefaultSuite;
   const hasLeaderLoss = flags.tables?.includes(LEADER_LOSS_TABLE) ?? isDefaultSuite;
+  const hasPausingFollower = flags.tables?.includes(PAUSING_FOLLOWER_TABLE) ?? isDefaultSuite;
   const needsEtcd =
     hasFleet ||
     hasGrpc ||
     hasLeases ||
     hasLeaderLoss ||
+    hasPausingFollower ||
     (isDefaultSuite && flags.tables?.some(name => ETCD_TABLES.includes(name)));
   const etcd = needsEtcd ? findEtcd(values.etcd) : undefined;
   if (needsEtcd && etcd === undefined && values.etcd !== undefined)
@@ -256,18 +260,21 @@ async function main(): Promise<void> {
         ? [[transportsTable()], [transportBytes]]
         : [allTables(etcd), [...FIGURES, slowFigure(etcd)]];
   const goTable = flags.tables?.find(name =>
-    [FLEET_TABLE, GRPC_TABLE, LEASES_TABLE, LEADER_LOSS_TABLE].includes(name),
+    [FLEET_TABLE, GRPC_TABLE, LEASES_TABLE, LEADER_LOSS_TABLE, PAUSING_FOLLOWER_TABLE].includes(name),
   );
   if (goTable !== undefined && !etcd?.hasGoClient)
     throw new Error(`the table ${goTable} needs Go, to build its load generator`);
   const fleetDefaults = values.quick ? QUICK_FLEET : FULL_FLEET;
   const applications = parseCount('--applications', values.applications, fleetDefaults.applications);
   const subjects = etcd ? fleetSubjects(etcd, values.beside && resolve(values.beside)) : [];
-  const kills = parseCount('--rounds', values.rounds, LEADER_LOSS_KILLS[values.quick ? 'quick' : 'full']);
+  const length = values.quick ? 'quick' : 'full';
+  const kills = parseCount('--rounds', values.rounds, LEADER_LOSS_KILLS[length]);
+  const pauseRounds = parseCount('--rounds', values.rounds, PAUSING_FOLLOWER_ROUNDS[length]);
   const suiteFigures = [
     ...otherFigures,
     ...(hasLeases && etcd?.hasGoClient ? [leasesFigure(subjects, applications)] : []),
     ...(hasLeaderLoss && etcd?.hasGoClient ? [leaderLossFigure(subjects, kills)] : []),
+    ...(hasPausingFollower && etcd?.hasGoClient ? [pausingFollowerFigure(subjects, pauseRounds)] : []),
   ];
   const grpcTables = etcd?.hasGoClient ? [grpcTable(etcd, values.beside && resolve(values.beside))] : [];
   const tables = selectTables([...suiteTables, ...grpcTables], suiteFigures, flags);

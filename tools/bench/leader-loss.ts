@@ -1,13 +1,12 @@
 /* The table `leader-loss`: how long a call takes that starts when the leader dies, with each product's own client. */
 import { mkdtempSync } from 'node:fs';
-import { pathToFileURL } from 'node:url';
-import { type Client, connect as connectThisVersion } from '../../client/client.ts';
+import type { Client } from '../../client/client.ts';
 import type { Figure, FigureLine } from './figures.ts';
-import { FLEET_DATA, pause } from './fleet.ts';
+import { pause } from './fleet.ts';
 import { type FleetCluster, type FleetNode, type FleetSubject, SUBJECT_NAMES } from './fleet-subjects.ts';
 import { LoadGenerators } from './generators.ts';
 import { spread } from './measure.ts';
-import type { FleetResult, FleetTask } from './requests.ts';
+import { columnNameOf, loadConnect, runStep, withOwnClients } from './own-clients.ts';
 
 export const LEADER_LOSS_TABLE = 'leader-loss';
 
@@ -20,12 +19,6 @@ const MAX_RATIO_TO_ELECTION = 1.1;
 /** For the time estimate: one kill of each kind, with the restarts. */
 const ROUND_MS = { etcd: 8_000, raftline: 5_000 };
 
-const COLUMN_NAMES: Readonly<Record<string, string>> = {
-  [SUBJECT_NAMES.etcd]: 'etcd',
-  [SUBJECT_NAMES.library]: 'raftline',
-  [SUBJECT_NAMES.otherLibrary]: 'other version',
-};
-
 interface Sample {
   readonly electionMs: number;
   /** In the order of `CALLS`. */
@@ -34,15 +27,6 @@ interface Sample {
 
 /** Connects a client for each of `CALLS`. The function that it returns makes the calls, and closes the clients. */
 type ConnectCallers = (addressesFromLeader: readonly string[]) => Promise<() => Promise<readonly number[]>>;
-
-async function runStep(
-  generators: LoadGenerators,
-  task: Pick<FleetTask, 'step' | 'protocol' | 'addresses'>,
-): Promise<FleetResult> {
-  const result = await generators.runFleetStep({ ...FLEET_DATA, ...task });
-  if (result.errors.length > 0) throw new Error(`${task.step}: ${result.errors[0]}`);
-  return result;
-}
 
 function etcdCallers(generators: LoadGenerators): ConnectCallers {
   return async addresses => {
@@ -55,8 +39,7 @@ function etcdCallers(generators: LoadGenerators): ConnectCallers {
 /** The clients have their default options, and know all nodes. */
 function libraryCallers(library: string | undefined): ConnectCallers {
   return async addresses => {
-    const connect: typeof connectThisVersion =
-      library === undefined ? connectThisVersion : (await import(pathToFileURL(library).href)).connect;
+    const connect = await loadConnect(library);
     const clientOf = (first: number) =>
       connect([...addresses.slice(first), ...addresses.slice(0, first)], { shuffle: false });
     const write = (client: Client) => client.set(CALLER_KEY, '');
@@ -124,7 +107,7 @@ class Column {
 function linesOf(columns: readonly Column[], signal: Signal): FigureLine[] {
   const row = (name: string, pick: (sample: Sample) => number, unit = 'ms', digits = 0): FigureLine[] =>
     columns.map(({ subject, samples }) => ({
-      name: `${SIGNALS[signal]}: ${name}, ${COLUMN_NAMES[subject.name]}`,
+      name: `${SIGNALS[signal]}: ${name}, ${columnNameOf(subject)}`,
       value: spread(samples[signal].map(pick)),
       unit,
       digits,
@@ -149,7 +132,7 @@ function linesOf(columns: readonly Column[], signal: Signal): FigureLine[] {
 }
 
 export function leaderLossFigure(allSubjects: readonly FleetSubject[], kills: number): Figure {
-  const subjects = allSubjects.filter(({ name }) => Object.hasOwn(COLUMN_NAMES, name));
+  const subjects = withOwnClients(allSubjects);
   const signals = Object.keys(SIGNALS) as Signal[];
   return {
     name: LEADER_LOSS_TABLE,

@@ -102,6 +102,8 @@ export interface FleetTask {
     | 'probe'
     | 'connectCallers'
     | 'call'
+    | 'startWriter'
+    | 'stopWriter'
     | 'grant'
     | 'renew'
     | 'hold'
@@ -127,7 +129,7 @@ export interface FleetTask {
   readonly seconds?: number;
   /** The leases of each application. */
   readonly leases?: number;
-  /** The writes per second of the step `write`. */
+  /** The writes per second of the steps `write` and `startWriter`. */
   readonly rate?: number;
 }
 
@@ -140,6 +142,9 @@ export interface FleetResult {
   readonly rate?: number;
   /** The duration of each call of the step `call`. */
   readonly callsMs?: readonly number[];
+  /** What the writer that `stopWriter` ends has seen. */
+  readonly longestGapMs?: number;
+  readonly isLockLost?: boolean;
 }
 
 /** A command for a load generator: run a measurement, write all keys for the reads that follow, or drive a fleet. */

@@ -40,20 +40,24 @@ type fleetTask struct {
 	CAPath       string   `json:"caPath"`
 	Leases       int      `json:"leases"`
 	Rate         int      `json:"rate"`
-	// rate and callsMs are what the step has measured, if anything.
-	rate    float64
-	callsMs []float64
+	// These four are what the step has measured, if anything.
+	rate         float64
+	callsMs      []float64
+	longestGapMs float64
+	isLockLost   bool
 	// tls is nil without a CA.
 	tls *tls.Config
 }
 
 // fleetResult mirrors FleetResult in requests.ts.
 type fleetResult struct {
-	Ms      float64   `json:"ms"`
-	CPUMs   float64   `json:"cpuMs"`
-	Errors  []string  `json:"errors"`
-	Rate    float64   `json:"rate"`
-	CallsMs []float64 `json:"callsMs,omitempty"`
+	Ms           float64   `json:"ms"`
+	CPUMs        float64   `json:"cpuMs"`
+	Errors       []string  `json:"errors"`
+	Rate         float64   `json:"rate"`
+	CallsMs      []float64 `json:"callsMs,omitempty"`
+	LongestGapMs float64   `json:"longestGapMs,omitempty"`
+	IsLockLost   bool      `json:"isLockLost,omitempty"`
 }
 
 // connection is an application's connection to one node. Both protocols do the same work for it: they count the keys of
@@ -112,6 +116,7 @@ func runFleetStep(t *fleetTask) (*fleetResult, error) {
 		"seed": t.seed, "start": t.start, "change": t.change, "failover": t.failover, "grant": t.grant, "renew": t.renew,
 		"hold": t.hold, "write": t.write, "check": t.check, "renewInTurn": t.renewInTurn,
 		"probe": t.probe, "connectCallers": t.connectCallers, "call": t.call,
+		"startWriter": t.startWriter, "stopWriter": t.stopWriter,
 	}[t.Step]
 	if step == nil {
 		return nil, fmt.Errorf("unknown step %q", t.Step)
@@ -126,7 +131,7 @@ func runFleetStep(t *fleetTask) (*fleetResult, error) {
 	}
 	began, cpu := time.Now(), processorTime()
 	failures, err := step()
-	result := &fleetResult{time.Since(began).Seconds() * 1_000, (processorTime() - cpu).Seconds() * 1_000, []string{}, t.rate, t.callsMs}
+	result := &fleetResult{time.Since(began).Seconds() * 1_000, (processorTime() - cpu).Seconds() * 1_000, []string{}, t.rate, t.callsMs, t.longestGapMs, t.isLockLost}
 	for _, failure := range failures {
 		if failure != nil {
 			result.Errors = append(result.Errors, failure.Error())
