@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { stringify as toToml } from 'smol-toml';
 import { stringify as toYaml } from 'yaml';
+import { baseKeyOf, formatBase } from '../../../../config/document/base.ts';
 import { times } from '../fixture.ts';
 import type { PreparedWork, Row } from '../row.ts';
 import { documentOf, type Leaves, rowsOf, type Scene } from './document-scene.ts';
@@ -60,18 +61,26 @@ async function encryptAll({ fixture, store }: Scene): Promise<string> {
   return 'app.key';
 }
 
-async function settingsOf(scene: Scene, defaults: object): Promise<() => Promise<void>> {
+async function putSettings(scene: Scene): Promise<void> {
   for (const { prefix, leaves } of scene.layers)
     await scene.put(
       prefix,
       leaves.map(([path, value]) => [`app/${path}`, value]),
     );
+}
+
+async function settingsOf(scene: Scene, defaults: object): Promise<() => Promise<void>> {
+  await putSettings(scene);
   return () => loadSettings(scene, defaults);
 }
 
-async function loadSettings({ store, layers, leaves }: Scene, defaults: object): Promise<void> {
+async function loadSettings(
+  { store, layers, leaves }: Scene,
+  defaults: object,
+  namedLayers = layers,
+): Promise<void> {
   const settings = store.client.settings(
-    layers.map(({ prefix }) => prefix),
+    namedLayers.map(({ prefix }) => prefix),
     { app: defaults },
   );
   await settings.$ready;
@@ -172,6 +181,14 @@ export const DOCUMENT_ROWS: readonly Row[] = [
   rowsOf('library', 'settings of an object', ['keys', 'layers'], scene =>
     settingsOf(scene, documentOf(scene.changedLeaves)),
   ),
+  rowsOf('library', 'settings of a chain of bases', ['layers'], async scene => {
+    const { layers, store } = scene;
+    await putSettings(scene);
+    await store.fill(
+      layers.map(({ prefix }, index) => [baseKeyOf(prefix), formatBase(prefix, layers[index - 1]?.prefix)]),
+    );
+    return () => loadSettings(scene, {}, layers.slice(-1));
+  }),
   rowsOf('library', 'settings of a map without outlines', ['layers'], async scene => {
     for (const { prefix, leaves } of scene.layers)
       await scene.store.fill(
