@@ -66,6 +66,7 @@ const VERDICTS: Readonly<Record<Code, Row>> = {
   // No command leaves an environment half changed.
   'deployment-split': { default: 'refuse' },
   'base-lost': { default: 'refuse' },
+  'base-skipped': { default: 'off', import: 'warn' },
 
   // Recipients.
   'unrotated-ciphertext': WARN,

@@ -5,7 +5,8 @@
 
 import { isBaseKey } from '../../document/base.ts';
 import { kindOfChange } from '../findings/verdicts.ts';
-import type { ValuesGoal } from './goals.ts';
+import type { Change, ValuesGoal } from './goals.ts';
+import type { PlanFinding } from './warnings.ts';
 
 /** `apply` decides a base. A rollback or the import of an export restores one. Nothing else writes or removes one. */
 export function withPermittedBases(goal: ValuesGoal): ValuesGoal {
@@ -17,6 +18,12 @@ export function withPermittedBases(goal: ValuesGoal): ValuesGoal {
     values: restores ? goal.values : withoutBases(goal.values),
     removes: key => !isBaseKey(key) && goal.removes?.(key) === true,
   };
+}
+
+/** A directory from `export --to` has the key as a file, so its import looks like a whole copy. */
+export function* skippedBases({ goal, stored }: Change): Iterable<PlanFinding> {
+  for (const [key, { value }] of 'values' in goal ? goal.values : [])
+    if (isBaseKey(key) && value !== stored.get(key)?.value) yield { code: 'base-skipped', keys: [key] };
 }
 
 export function withoutBases<Value>(byKey: ReadonlyMap<string, Value>): Map<string, Value> {

@@ -49,6 +49,8 @@ type Facts =
   | SplitDeployment
   /** `keys` are layers for which `apply` has written a base, whose key is gone. */
   | { readonly code: 'base-lost' }
+  /** An imported source has the base keys `keys`, which are not written. */
+  | { readonly code: 'base-skipped' }
   // canary-differences.ts explains these codes.
   | { readonly code: 'lower-layers-uncovered' }
   | { readonly code: 'stale-properties' }
@@ -118,6 +120,8 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
     const problem = `revision ${rev} also changed ${listKeys(keys)}, which ${quoteKey(prefix)} inherits, so this would undo half of it`;
     return `${problem}; ${both}, or ${command(`only:${prefix}`)} to leave the base as it is`;
   },
+  'base-skipped': ({ keys }) =>
+    `the base in ${listKeys(keys)} is not imported, so readers will not inherit from it; run raftline apply, or import the JSON lines of raftline export`,
   'base-lost': ({ keys }) =>
     `the key that names the base is missing in ${listKeys(keys)}, so readers would get these values without the inherited ones; run raftline apply, which restores it`,
   'lower-layers-uncovered': ({ keys }) =>

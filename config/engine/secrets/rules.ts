@@ -12,6 +12,7 @@ import { policiesNear } from '../../document/policy-index.ts';
 import { isSensitive, sensitivePoliciesOf } from '../../document/sensitive.ts';
 import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/token.ts';
 import { kindOfChange, verdictOf } from '../findings/verdicts.ts';
+import { skippedBases } from '../planning/bases.ts';
 import type { Change, Draft, Goal, PlanPolicy, SkipReason, Target, Version } from '../planning/goals.ts';
 import type { Inheritance } from '../planning/inheritance.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
@@ -68,6 +69,7 @@ const RULES: readonly (readonly [PlanFinding['code'], Rule])[] = [
   ['unusable-token', change => strayTokens(change, 'unusable-token')],
   ['copied-token', change => strayTokens(change, 'copied-token')],
   ['secret-newline', finalNewlines],
+  ['base-skipped', skippedBases],
   ['unrotated-ciphertext', incompleteRotation],
 ];
 

@@ -146,6 +146,16 @@ describe(
       }).to.deep.equal({ inTree: '/teams/shop/common/', alone: '/shop/common/', ontoBase: '/shop/common/' });
     });
 
+    slow.it('is not copied by a directory, whose import warns unless the base is stored', async () => {
+      const directory = cluster.path('files');
+      await run('export', '/shop/', `--to=${directory}`);
+      const importInto = (prefix: string) =>
+        cluster.run('import', directory, `--prefix=${prefix}`, '--prune');
+      expect(await importInto('/shop/')).to.include({ status: 0, err: '' });
+      expect((await importInto('/copy/')).err).to.include(`"${baseKeyOf('/copy/prod/')}" is not imported`);
+      expect(await baseOf('/copy/prod/')).to.equal(undefined);
+    });
+
     slow.it('is not followed or shown by export, list and get', async () => {
       expect({
         export: await run('export', '/shop/prod/', '--format=yaml'),
