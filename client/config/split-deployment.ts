@@ -119,19 +119,20 @@ class OuterBases {
       const target = { base: state.base, entries, policies };
       const values = await withoutReencryptions(target, byKey((past ?? state).entries.values()), identity);
       // A base key that was written since then only records a base that readers had to name before.
-      return [
-        ...[...entries.values()].filter(({ key }) => isBaseKey(key)),
-        ...values.values(),
-      ] as KeyedVersion[];
+      const baseKeys = [...entries.values()].filter(({ key }) => isBaseKey(key));
+      return [...baseKeys, ...Array.from(values, ([key, { value }]) => ({ key, value }))];
     });
   }
 
   #follow(
     entriesOf: (state: KeyState) => Promise<Iterable<KeyedVersion>>,
   ): Promise<Map<string, KeyedVersion>> {
+    const { present } = this.#rollback;
+    const isAbsolute = (prefix: string) => this.#context.canonicalKey(prefix) === prefix;
     return followBases(this.#result, async base => {
-      if (isSelected(this.#rollback.present.keys, base))
-        return this.#result.filter(({ key }) => key.startsWith(base));
+      // A path that leaves a namespace loses its leading slash, and would name a section inside it.
+      if (isAbsolute(present.base) && !isAbsolute(base)) return [];
+      if (isSelected(present.keys, base)) return this.#result.filter(({ key }) => key.startsWith(base));
       if (!this.#states.has(base))
         this.#states.set(base, await readLayer(this.#context, base, this.#options));
       const state = this.#states.get(base);

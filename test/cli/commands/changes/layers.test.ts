@@ -118,6 +118,13 @@ layers:
       expect(await databaseIn('/shop/')).to.deep.equal({ name: 'new', host: 'old' });
     });
 
+    slow.it('does not take a section of a namespace for the base outside it', async () => {
+      const rev = await deploy('a: 1', '{b: 1, common: {c: 1}}');
+      await deploy('a: 1', '{b: 2, common: {c: 2}}');
+      await (await client.namespace('/shop/prod/').planRollback('/', rev)).apply();
+      expect(await client.get('/shop/prod/common/c')).to.include({ value: '1' });
+    });
+
     for (const [change, common, prod] of [
       ['moves a member from the base to the layer', ['{a: 1, b: 1}', '{a: 1}'], ['{c: 1}', '{b: 1, c: 1}']],
       ['adds a member to the base', ['{a: 1}', '{a: 1, b: 1}'], ['c: 1', 'c: 2']],
