@@ -2,6 +2,7 @@ import type { Client, Condition, HistoryEvent } from '../../client/client.ts';
 import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
 import { ignoring } from '../../client/errors.ts';
 import { describeKey } from '../../client/tooling/read/reader.ts';
+import { ONLY_MARK } from '../../client/views/layer-names.ts';
 import { baseKeyOf, parseBase } from '../../config/document/base.ts';
 import { hasOutlineName } from '../../config/document/listing.ts';
 import { isOutline } from '../../config/engine/read.ts';
@@ -205,7 +206,9 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
     compareValues: ({ path, reveal, ...sides }) => compareValues(currentClient(), sides, path, reveal),
 
     async planRollback({ path, isPrefix, rev }) {
-      const planned = await planRollback(currentClient(), isPrefix ? path : { key: path }, rev);
+      // The page names stored keys, so a prefix that begins with the mark must not lose it.
+      const isAlone = path.startsWith(ONLY_MARK);
+      const planned = await planRollback(currentClient(), isPrefix ? path : { key: path }, rev, {}, isAlone);
       return plans.add({ ...planned, target: path, source: path });
     },
 

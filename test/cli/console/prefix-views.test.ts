@@ -144,6 +144,13 @@ describe(
       });
     });
 
+    slow.it('a rollback takes its prefix literally, even if that begins with only:', async () => {
+      const rev = await setAll('', { 'only:/literal/a': 'old', '/literal/b': 'old' });
+      await setAll('', { 'only:/literal/a': 'new', '/literal/b': 'new' });
+      const { changes } = await call('planRollback', { path: 'only:/literal/', isPrefix: true, rev });
+      expect(changes.map(({ key }) => key)).to.deep.equal(['only:/literal/a']);
+    });
+
     describe('promotion', () => {
       it('the diff that was shown is written in one revision, even if the source has changed since', async () => {
         await setAll('/src/', { size: '50', logo: BINARY, 'db/host': 'staging' });
