@@ -714,6 +714,26 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await page.getByText('Inherits from').waitFor({ state: 'detached' });
   });
 
+  it('a rollback of half a deployment is refused, and that of the prefix which it names goes through', async () => {
+    const [base, layer] = ['/deployed/common/', '/deployed/production/'];
+    const deploy = (value: string) =>
+      admin.txn({ then: [`${base}name`, `${layer}host`].map(key => ({ op: 'set', key, value })) });
+    await set(baseKeyOf(layer), formatBase(layer, base));
+    const { rev } = await deploy('old');
+    await deploy('new');
+    await open('prefix', layer, '&history');
+    await button(`Roll back to ${rev}…`).click();
+    await dialog().getByText(`rollback /deployed/ --rev ${rev}`).waitFor();
+    expect(await button('Roll back').isDisabled()).to.equal(true);
+    await confirm('Cancel');
+    await open('prefix', '/deployed/', '&history');
+    await button(`Roll back to ${rev}…`).click();
+    await confirm('Roll back');
+    expect({ name: await storedValue(`${base}name`), host: await storedValue(`${layer}host`) }).to.deep.equal(
+      { name: 'old', host: 'old' },
+    );
+  });
+
   it('axe finds no violation, and nothing overflows, in light and dark and at the width of a phone', async () => {
     await set('/axe/json', '{"a": 1,\n"b": "text"}');
     await set('/axe/json', '{"a": 2,\n"b": "text"}');
