@@ -30,7 +30,7 @@ export const LESSONS: readonly string[] = [
 ];
 /** Each stage has a tour or, if it has only one server, an introduction. */
 export const STAGES = [...LESSONS.keys()];
-const FIRST_STAGE_WITH_CLUSTER = 2;
+export const FIRST_STAGE_WITH_CLUSTER = 2;
 
 export function parseRoute(hash: string): Route {
   let name = hash.replace(/^#/, '');

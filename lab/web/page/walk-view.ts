@@ -104,8 +104,9 @@ function renderRewindNotice(walk: TourProgress, makeButton: ButtonFactory): HTML
   return html(
     'p',
     { class: 'rewound', role: 'status' },
-    'An earlier moment is shown. A command now takes the tour back to it. ',
-    makeButton('Return to the present', () => walk.catchUp()),
+    html('b', {}, 'An earlier moment is shown.'),
+    'A command here rewinds the tour too.',
+    makeButton('Skip ahead', () => walk.catchUp()),
   );
 }
 

@@ -10,6 +10,7 @@ import {
   type NaiveMessage,
   NaiveReplication,
 } from '../../../stages/2-naive-replication/naive-replication.ts';
+import { FIRST_STAGE_WITH_CLUSTER } from '../address.ts';
 import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.ts';
 
 const REPLICATION_TIMEOUT_MS = 2_000;
@@ -112,7 +113,7 @@ export class NaiveNodes implements Nodes {
 
   handleNodeRequest(id: string, request: Request): Outcome {
     const { store } = this.#node(id);
-    const isLeader = id === this.#leader;
+    const role = id === this.#leader ? ('leader' as const) : ('follower' as const);
     const members = this.ids.map(member => ({
       id: member,
       address: `${member}:7001`,
@@ -124,7 +125,7 @@ export class NaiveNodes implements Nodes {
       address: `${id}:7001`,
       cluster: null,
       stage: this.#stage,
-      role: isLeader ? ('leader' as const) : ('follower' as const),
+      role: this.#stage < FIRST_STAGE_WITH_CLUSTER ? ('single' as const) : role,
       leader: { id: this.#leader, address: `${this.#leader}:7001` },
       ...STATUS_WITHOUT_LOG,
       keys: store.size,

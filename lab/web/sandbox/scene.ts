@@ -1,6 +1,7 @@
 import type { LogView, MessageView, NodeView } from '../../../server/replica/view.ts';
 import type { ErrorCode } from '../../../src/wire/errors.ts';
 import { type Decision, diffViews } from '../../cluster/view-changes.ts';
+import { FIRST_STAGE_WITH_CLUSTER } from '../address.ts';
 
 /** The process states that the lab's `status` command prints. */
 export type ProcessState = 'starting' | 'running' | 'paused' | 'stopping' | 'stopped' | 'killed' | 'ended';
@@ -108,7 +109,6 @@ export interface TimeControl {
   stepBack(): void;
 }
 
-const FIRST_CLUSTER_STAGE = 2;
 const FIRST_ELECTION_STAGE = 6;
 const MAX_EVENTS = 400;
 /** Above this, link rates are shown instead of individual messages. */
@@ -244,7 +244,7 @@ export class Scene {
 
   /** The first stages have one server, and so neither roles nor messages between nodes. */
   get isSingleServer(): boolean {
-    return this.stage < FIRST_CLUSTER_STAGE;
+    return this.stage < FIRST_STAGE_WITH_CLUSTER;
   }
 
   /** The leaders with their terms. There is at most one in each term. */

@@ -95,7 +95,7 @@ long.describe(`the page with a keyboard${CHROMIUM === undefined ? ` (${NO_BROWSE
     expect(await focusedText()).to.equal('Stories');
   });
 
-  it('the arrow keys move through the other stories, and only Enter opens one', async () => {
+  it('the arrow keys move through the other stories without opening them', async () => {
     await go('figure-7');
     await page.locator('#guide h2:has-text("Figure 7")').waitFor();
     const third = await page.locator('#guide optgroup option').nth(2).getAttribute('value');

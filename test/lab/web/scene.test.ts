@@ -214,6 +214,24 @@ describe('the simulated cluster in the browser', () => {
     expect(replies.join()).to.match(/^n4 is no longer a member/);
   });
 
+  it('commands of the same moment have the same effect in a replay', () => {
+    const sandbox = new Sandbox({ stage: 2, size: 3, seed: 1 });
+    sandbox.goTo(100);
+    for (const line of ['@n1 set /a 1', 'kill n3']) void sandbox.execute(line);
+    const messages = () => sandbox.scene.inFlight.map(({ to, arrives }) => `${to} ${arrives}`);
+    sandbox.goTo(110);
+    const original = messages();
+    for (const time of [120, 110]) sandbox.goTo(time);
+    expect(original).to.not.deep.equal([]);
+    expect(messages()).to.deep.equal(original);
+  });
+
+  it('the server of the first stages reports no role in a cluster', async () => {
+    const statusAt = (stage: number) => new Sandbox({ stage, size: 1, seed: 1 }).execute('status');
+    expect(await statusAt(1)).to.match(/running +single/);
+    expect(await statusAt(2)).to.match(/running +leader/);
+  });
+
   slow.it('a rewind in a long history shows the messages of that moment', () => {
     const sandbox = new Sandbox({ stage: 5, size: 5, seed: 1 });
     const messages = () => sandbox.scene.inFlight.map(({ type, sent }) => `${type} ${sent}`);

@@ -202,7 +202,7 @@ async function useRandomControl(reader: Reader, rng: Rng): Promise<string> {
     },
     wait: () => reader.wait(rng.below(500)),
     'guide button': () => reader.pressGuideButton(),
-    'return to the present': () => reader.walk.catchUp(),
+    'skip ahead': () => reader.walk.catchUp(),
     command: () => reader.type('ping'),
   };
   const [name, use] = rng.pick(Object.entries(controls));
