@@ -37,6 +37,8 @@ export class LineBuffer {
   #partialLine = EMPTY_BUFFER;
   partialBytes = 0;
   fault: InputFault | undefined;
+  /** With `LINE_TOO_LONG`, the limit that applied to that line. */
+  exceededLimit = 0;
 
   /** `maxLineBytes` excludes the newline. `budget` is shared by the partial lines of all connections. */
   constructor(onLines: LinesListener, maxLineBytes: number, budget?: Reservable) {
@@ -92,7 +94,7 @@ export class LineBuffer {
     const length = this.partialBytes + bytes.length;
     const start = this.partialBytes > 0 ? this.partialLine : bytes;
     const limit = this.#limitOf(start, length);
-    if (length > limit) this.#fail('LINE_TOO_LONG');
+    if (length > limit) this.#failAsTooLong(limit);
     else if (bytes.subarray(-TIMING_MARK.length).equals(TIMING_MARK)) this.#fail('BAD_ENCODING');
     else if (length > this.#partialLine.length && !this.#grow(length, limit)) this.#fail('BUSY');
     else {
@@ -138,15 +140,19 @@ export class LineBuffer {
     for (let start = 0; start < lines.length; ) {
       const newline = lines.indexOf(NEWLINE, start);
       const end = newline === -1 ? lines.length : newline;
-      const isTooLong = end - start > this.#limitOf(lines.subarray(start, end), end - start);
-      if (isTooLong || !isUtf8(lines.subarray(start, end))) {
-        this.#fail(isTooLong ? 'LINE_TOO_LONG' : 'BAD_ENCODING');
-        return;
-      }
+      const limit = this.#limitOf(lines.subarray(start, end), end - start);
+      if (end - start > limit) this.#failAsTooLong(limit);
+      else if (!isUtf8(lines.subarray(start, end))) this.#fail('BAD_ENCODING');
+      if (this.fault !== undefined) return;
       const line = lines.subarray(start, end + 1);
       this.#onLines(line, isAscii(line));
       start = end + 1;
     }
+  }
+
+  #failAsTooLong(limit: number): void {
+    this.exceededLimit = limit;
+    this.#fail('LINE_TOO_LONG');
   }
 
   #fail(fault: InputFault): void {
@@ -206,6 +212,10 @@ export class LineInput {
 
   get fault(): InputFault | undefined {
     return this.#buffer.fault;
+  }
+
+  get exceededLimit(): number {
+    return this.#buffer.exceededLimit;
   }
 
   /** The memory of unprocessed input that is not reserved in the budget. */

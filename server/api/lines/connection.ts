@@ -44,12 +44,12 @@ const MIN_MEASURED_LINE_LENGTH = 512;
 const DISCONNECT_GRACE_MS = 250;
 
 /** The final reply on a connection that is closed because of its input. */
-const INPUT_FAILURES: Readonly<Record<InputFault, Failure>> = {
-  LINE_TOO_LONG: failure('LINE_TOO_LONG', `the line exceeds ${LIMITS.line} bytes; closing the connection`, {
-    limit: LIMITS.line,
-  }),
-  BAD_ENCODING: failure('BAD_ENCODING', 'the line is not valid UTF-8; closing the connection'),
-  BUSY: failure('BUSY', 'too many partially received long lines; closing the connection: try again later'),
+const INPUT_FAILURES: Readonly<Record<InputFault, (limit: number) => Failure>> = {
+  LINE_TOO_LONG: limit =>
+    failure('LINE_TOO_LONG', `the line exceeds ${limit} bytes; closing the connection`, { limit }),
+  BAD_ENCODING: () => failure('BAD_ENCODING', 'the line is not valid UTF-8; closing the connection'),
+  BUSY: () =>
+    failure('BUSY', 'too many partially received long lines; closing the connection: try again later'),
 };
 
 const EVICTED_FAILURE = failure(
@@ -405,8 +405,8 @@ export class Connection extends Receiver implements ConnectionHandler {
   }
 
   onEnd(): void {
-    const { fault } = this.#input;
-    if (fault !== undefined) this.#replyImmediately(null, failed(INPUT_FAILURES[fault]));
+    const { fault, exceededLimit } = this.#input;
+    if (fault !== undefined) this.#replyImmediately(null, failed(INPUT_FAILURES[fault](exceededLimit)));
     this.#stopReading();
   }
 

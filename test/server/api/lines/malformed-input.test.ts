@@ -101,6 +101,14 @@ describe(
       },
     );
 
+    long.it('a line with "large":true is told its own limit', async () => {
+      const client = await connect();
+      client.sendBytes(`{"op":"set","large":true,"key":"/long","value":"${'x'.repeat(5_000_000)}"}\n`);
+      const { error } = await client.readReply();
+      expect(error).to.include({ code: 'LINE_TOO_LONG', limit: 4 * MEBIBYTE });
+      expect(error?.message).to.include(`${4 * MEBIBYTE} bytes`);
+    });
+
     long.it('ten lines of 10 MB on ten connections each get LINE_TOO_LONG', async () => {
       for (let round = 0; round < 10; round += 1) {
         const client = await connect();
