@@ -1,7 +1,12 @@
 import { formatIsoTime } from '../../src/text/time.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { isInitialRevision } from '../../src/wire/limits.ts';
-import { explainRenumbering, generationOf, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
+import {
+  explainRenumbering,
+  explainSkip,
+  generationOf,
+  wasWrittenBy,
+} from '../../src/wire/renumbered-revision.ts';
 import { warn } from '../connection/notifications.ts';
 import type { ClientContext, WithEvery } from '../context/context.ts';
 import { keyFilterOf } from '../context/outlines.ts';
@@ -117,7 +122,9 @@ export async function getAt(
   if (next?.prev && isKnown(next.prev.mod)) return { key, ...next.prev };
   warnIfIncomplete(context, later);
   if (hasHistory) return { key, value: null, create: 0, mod: 0, version: 0 };
+  const skip = (await wasSkipped(context, { key }, rev, options)) ? explainSkip(rev) : undefined;
   const message =
+    skip ??
     explainRenumbering(rev, from - 1) ??
     `the value of ${key} at revision ${rev} has been compacted; history starts at revision ${from}`;
   throw localError('COMPACTED', message, { op: 'get' }, { compacted: from - 1 });
@@ -214,14 +221,29 @@ async function momentAt(
       const message = `the store is at revision ${rev}; a later revision cannot be read yet`;
       throw localError('FUTURE_REV', message, { op: 'list' }, { rev });
     }
-    if (oldest.rev > when) throw compactedError(when, oldest);
-    return { rev: when };
+    if (oldest.rev <= when) return { rev: when };
+    if (!(await wasSkipped(context, target, when, options))) throw compactedError(when, oldest);
+    throw missingHistoryError(when, { compacted: oldest.rev, time: oldest.time, skipped: true });
   }
   // A revision without a timestamp may be later than the requested time.
   const isKnown =
     isInitialRevision(before.rev) || (before.time !== undefined && Date.parse(before.time) <= when.getTime());
   if (!isKnown) throw compactedError(when, oldest);
   return before;
+}
+
+/**
+ * Whether a revision that `changes` reports as unavailable was skipped after a restore, and not compacted. The reply is
+ * the same for both, but only a skipped revision has history before it.
+ */
+export async function wasSkipped(
+  context: Pick<ClientContext, 'request'>,
+  target: WatchTarget,
+  rev: number,
+  options?: CallOptions,
+): Promise<boolean> {
+  const { oldest } = await context.request('changes', { ...target, from: 1, limit: 1 }, options);
+  return oldest.rev <= rev;
 }
 
 /** Why `listAt` cannot read the keys. These are the details of its COMPACTED error. */
@@ -231,6 +253,8 @@ export interface MissingHistory {
   /** The time of that revision, in ISO 8601. */
   readonly time?: string | undefined;
   readonly untimed?: true;
+  /** Set if the cluster has skipped the revision. `compacted` is then the next one that it has. */
+  readonly skipped?: true;
 }
 
 function compactedError(when: number | Date, { rev, time }: ChangesReply['oldest']): Error {
@@ -243,9 +267,10 @@ function missingHistoryError(when: number | Date, missing: MissingHistory): Erro
 
 export function describeMissingHistory(
   when: number | Date,
-  { compacted: rev, time, untimed }: MissingHistory,
+  { compacted: rev, time, untimed, skipped }: MissingHistory,
   formatTime = (isoTime: string): string => isoTime,
 ): string {
+  if (skipped && typeof when === 'number') return explainSkip(when);
   const pointInTime =
     typeof when === 'number' ? `revision ${when}` : formatTime(formatIsoTime(when.getTime()));
   if (untimed) {

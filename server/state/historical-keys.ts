@@ -4,7 +4,7 @@ import type { KeyRange } from '../../src/kv/key-range.ts';
 import type { Entry } from '../../src/kv/keyspace.ts';
 import { type Failure, failure } from '../../src/wire/errors.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
-import { explainRenumbering, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
+import { explainRenumbering, explainSkip, wasWrittenBy } from '../../src/wire/renumbered-revision.ts';
 import { revisionsChanging } from './changed-revisions.ts';
 import { oldestReadableRevision } from './kept-history.ts';
 import type { Store } from './store.ts';
@@ -72,10 +72,8 @@ export class HistoricalKeys {
       const message = `revision ${rev} is a future revision: the current revision is ${store.rev}`;
       return failure('FUTURE_REV', message, { rev: store.rev });
     }
-    if (store.history.skipped.has(rev)) {
-      const message = `revision ${rev} does not exist here: this cluster skipped it after a restore or recovery`;
-      return failure('COMPACTED', message, { compacted: store.history.skipped.next(rev) });
-    }
+    if (store.history.skipped.has(rev))
+      return failure('COMPACTED', explainSkip(rev), { compacted: store.history.skipped.next(rev) });
     const isInHistory = rev >= store.history.compacted;
     const compacted = isInHistory ? 0 : (yield* oldestReadableRevision(store, range, meter)).rev;
     if (rev < compacted) {

@@ -30,3 +30,8 @@ export function explainRenumbering(rev: number, oldestRev: number): string | und
     ? `${cause}; it has also been compacted: the oldest available revision is ${oldestRev}`
     : `${cause}; if the restored data included it, it is now revision ${newRev} (check with raftline changes)`;
 }
+
+/** Explains why a revision is unavailable that lies in the gap between the restored history and this cluster's own. */
+export function explainSkip(rev: number): string {
+  return `revision ${rev} does not exist here: this cluster skipped it after a restore or recovery`;
+}

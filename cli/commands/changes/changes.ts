@@ -1,4 +1,5 @@
-import { LEASED_OMISSION_WARNING } from '../../../client/keys/history.ts';
+import type { Client } from '../../../client/client.ts';
+import { LEASED_OMISSION_WARNING, wasSkipped } from '../../../client/keys/history.ts';
 import type { Change, ChangesReply } from '../../../client/results.ts';
 import { isInitialRevision } from '../../../src/wire/limits.ts';
 import { truncateText } from '../../../src/wire/text.ts';
@@ -51,7 +52,7 @@ no changes.
     do {
       const after: string | undefined = page?.next ?? undefined;
       page = await sendRequest({ client, signal }, 'changes', { ...fields, after });
-      if (after === undefined && !quiet) warnIfCompacted(page, time, from);
+      if (after === undefined && !quiet) await warnIfCompacted(client, prefix, page, time, from);
       if (after === undefined && !quiet && page.omitsLeased)
         printError(`changes: ${LEASED_OMISSION_WARNING}`);
       changeCount += page.changes.length;
@@ -87,17 +88,19 @@ no changes.
   },
 });
 
-function warnIfCompacted(
+async function warnIfCompacted(
+  client: Client,
+  prefix: string,
   { before, oldest }: ChangesReply,
   since: Date | undefined,
   from: number | undefined,
-): void {
+): Promise<void> {
   const isComplete =
     isInitialRevision(oldest.rev) ||
     before.rev > oldest.rev ||
     (from !== undefined && from > oldest.rev) ||
     (since !== undefined && oldest.time !== undefined && Date.parse(oldest.time) < since.getTime());
-  if (isComplete) return;
+  if (isComplete || (from !== undefined && (await wasSkipped(client, { prefix }, from - 1)))) return;
   const time = oldest.time === undefined ? '' : `, of ${formatLocalTime(oldest.time)}`;
   printError(
     `changes: history up to revision ${oldest.rev}${time} has been compacted (serve --history-time keeps more)`,

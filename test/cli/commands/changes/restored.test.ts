@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { backUpAndRestore, restoreOffsetOf } from '../../../shared/features.ts';
 import { slow } from '../../../shared/long.ts';
+import { failureOf } from '../../../shared/scripted-server.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
@@ -37,5 +38,31 @@ describe(
         expect((await cluster.run('diff', '/p/', `--rev=${newRev}`)).err).to.include('--history-time');
       },
     );
+
+    slow.it('a revision that a restore has skipped is not called compacted, until it is', async () => {
+      await cluster.bootstrap({ nodes: 1 });
+      await cluster.client().set('/p/a', '1');
+      const admin = await backUpAndRestore(cluster);
+      const skipped = (await admin.ping()).rev - 1;
+      const { rev } = await admin.set('/p/a', '2');
+      await admin.set('/p/a', '3');
+      const errorOf = async (...args: string[]) => (await cluster.run(...args)).err;
+      const reads = Object.entries({ diff: '/p/', rollback: '/p/', export: '/p/', get: '/p/a' });
+      const listings = Object.entries({ changes: '/p/', history: '/p/a' });
+
+      for (const [command, name] of reads)
+        expect(await errorOf(command, name, `--rev=${skipped}`), command)
+          .to.include(`revision ${skipped} does not exist here: this cluster skipped it`)
+          .and.not.include('compacted');
+      expect(await failureOf(admin.getAt('/p/a', skipped))).to.include({ code: 'COMPACTED' });
+      for (const [command, name] of listings)
+        expect(await errorOf(command, name, `--from=${skipped}`), command).to.equal('');
+
+      await admin.request('compact', { rev });
+      for (const [command, name] of reads)
+        expect(await errorOf(command, name, `--rev=${skipped}`), command).to.match(/compacted|skipped it/);
+      for (const [command, name] of listings)
+        expect(await errorOf(command, name, `--from=${skipped}`), command).to.include('has been compacted');
+    });
   }),
 );
