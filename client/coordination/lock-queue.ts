@@ -15,6 +15,13 @@ import { Lease, renewalIntervalMs } from './lease.ts';
 const STALE_WATCH_TTL_FRACTION = 0.25;
 const MAX_READ_TIMEOUT_MS = 60_000;
 
+interface Enqueued {
+  readonly queueEntry: QueueEntry;
+  readonly lease: Lease;
+  /** Whether the queue had no other key when this one was written. */
+  readonly isAlone: boolean;
+}
+
 /**
  * A queue of clients for one lock or election. Each client has a key with a lease. The client whose key was created
  * first is the holder, and the others follow in order of creation. A key's create revision is greater than that of
@@ -47,12 +54,21 @@ export class LockQueue {
     /** The entry that this client is giving up. The next one takes over its lease. */
     let leaving: QueueEntry | undefined;
     for (;;) {
-      const lease = leaving?.handOverLease() ?? (await Lease.grant(this.#context, ttl, signal && { signal }));
-      const queueEntry = await this.#enqueue(lease, value, signal, leaving?.key);
+      const probe = new ReadProbe(this.#context, this.#directory);
+      const join = async () => {
+        const lease =
+          leaving?.handOverLease() ?? (await Lease.grant(this.#context, ttl, signal && { signal }));
+        return this.#enqueue(lease, value, signal, leaving?.key);
+      };
+      const enqueued = await join().finally(() => probe.end());
       leaving = undefined;
-      if (queueEntry === undefined) continue;
+      if (enqueued === undefined) continue;
       this.#hasEnqueued = true;
-      const position = await this.#waitOrRelease(queueEntry, lease.ttl * 1_000, signal, onWait);
+      const { queueEntry, lease, isAlone } = enqueued;
+      const position =
+        isAlone && probe.hasSucceeded
+          ? 'first'
+          : await this.#waitOrRelease(queueEntry, lease.ttl * 1_000, signal, onWait);
       // The entry may have been released or lost while the reply was on its way.
       if (position === 'first' && queueEntry.isHeld) return queueEntry;
       if (position === 'unconfirmed' && queueEntry.isHeld) leaving = queueEntry;
@@ -66,23 +82,34 @@ export class LockQueue {
     return (await this.#listNeighbours({ since: 0 }, options)).queued[0];
   }
 
-  /** Adds a key at the end of the queue, in place of `oldKey`; undefined when its lease was lost meanwhile. */
+  /**
+   * Adds a key at the end of the queue, in place of `oldKey`; undefined when its lease was lost meanwhile. The same
+   * transaction tells whether it is the only key, so a free lock needs no further round trip.
+   */
   async #enqueue(
     lease: Lease,
     value: string,
     signal: AbortSignal | undefined,
     oldKey: string | undefined,
-  ): Promise<QueueEntry | undefined> {
+  ): Promise<Enqueued | undefined> {
     // The random key is unique even across clusters, so a guard that names it is valid only for this entry.
     const key = `${this.#directory}${Math.floor(this.#context.random() * 2 ** 47)}`;
     try {
-      const { mod } = await withAnySignal([signal, lease.lost], async stopSignal => {
+      const { results } = await withAnySignal([signal, lease.lost], async stopSignal => {
         if (oldKey !== undefined) await this.#leave(oldKey, lease, stopSignal);
         if (this.#hasLeft) await this.#waitUntilReadable(lease, stopSignal);
-        const fields = { key, value, lease: lease.id, if: { absent: true } } as const;
-        return this.#context.request('set', fields, { signal: stopSignal });
+        const then = [
+          { op: 'set', key, value, lease: lease.id, if: { absent: true } },
+          { op: 'list', prefix: this.#directory, limit: 2 },
+        ] as const;
+        return this.#context.request('txn', { then }, { signal: stopSignal });
       });
-      return new QueueEntry(this.#context, lease, key, mod);
+      const [{ mod }, { keys }] = results as [{ mod: number }, { keys: string[] }];
+      return {
+        queueEntry: new QueueEntry(this.#context, lease, key, mod),
+        lease,
+        isAlone: keys.length === 1,
+      };
     } catch (error) {
       if (lease.lost.aborted) Lease.revokeLost(lease);
       else revokeInBackground(lease);
@@ -233,6 +260,28 @@ export class LockQueue {
       if (queued.length >= 2 || page.next === null || last === undefined) return { queued, rev: firstRev };
       from = 'since' in from ? { since: last.create + 1 } : { before: last.create };
     }
+  }
+}
+
+/**
+ * A read that nobody waits for. A client whose node takes writes, but serves no reads, must not become the holder, since
+ * it may be unable to do its work.
+ */
+class ReadProbe {
+  hasSucceeded = false;
+  readonly #controller = new AbortController();
+
+  constructor(context: ClientContext, key: string) {
+    context.request('get', { key }, { signal: this.#controller.signal }).then(
+      () => {
+        this.hasSucceeded = true;
+      },
+      () => {},
+    );
+  }
+
+  end(): void {
+    this.#controller.abort();
   }
 }
 

@@ -37,6 +37,10 @@ slow.describe(
 
     const fileWith = (pool: number) => cluster.write('a.yaml', `debug: true\ndb: {host: pg, pool: ${pool}}`);
 
+    it('lock takes 4 for a lock that is free, with its release', async () => {
+      expect(await roundTripsOf('lock', 'job', '--', 'true')).to.equal(4);
+    });
+
     it('import takes 5, and set 2', async () => {
       expect({
         firstImport: await roundTripsOf('import', fileWith(1), '--prefix=/shop/production/'),

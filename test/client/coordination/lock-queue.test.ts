@@ -19,14 +19,32 @@ long.describe(
       entry(`/locks/job/${name}`, name, create, { lease: create });
     const page = (entries: object[], next: string | null = null, rev = 20) => ({ rev, entries, next });
 
-    /** Adds the client's key at revision 10. */
+    /** Answers the read that a client sends with its request for a lease. */
+    const answerProbe = () => context.answer('get', entry('/locks/job/', null, 0));
+    const written = (...keys: string[]) => ({ results: [{ mod: 10 }, { keys }] });
+
+    /** Adds the client's key at revision 10, beside another key. */
     async function enqueue(options: LockOptions = {}) {
       const outcome = outcomeOf(lock(context, 'job', options));
+      await answerProbe();
       await context.answer('grant', { lease: 7, ttl: 900 });
-      const write = await context.take('set', { value: 'me', lease: 7, if: { absent: true } });
-      await write.succeed({ mod: 10 });
-      return { outcome, own: entry(String(write.fields.key), 'me', 10, { lease: 7 }) };
+      const write = await context.take('txn');
+      const [set] = write.fields.then as [{ key: string }];
+      expect(set).to.deep.include({ op: 'set', value: 'me', lease: 7, if: { absent: true } });
+      await write.succeed(written('/locks/job/other', set.key));
+      return { outcome, own: entry(set.key, 'me', 10, { lease: 7 }) };
     }
+
+    for (const servesReads of [true, false])
+      it(`a client that is alone ${servesReads ? 'holds the lock at once' : 'reads its position if its node has served no read'}`, async () => {
+        const outcome = outcomeOf(lock(context, 'job'));
+        await (servesReads ? answerProbe() : context.take('get'));
+        await context.answer('grant', { lease: 7, ttl: 900 });
+        await context.answer('txn', written('/locks/job/own'));
+        expect({ state: outcome.state, ops: context.ops }).to.deep.equal(
+          servesReads ? { state: 'resolved', ops: [] } : { state: 'pending', ops: ['list'] },
+        );
+      });
 
     it('a waiter pages past foreign keys, and watches its predecessor from the revision of the first page', async () => {
       const { outcome, own } = await enqueue();
@@ -75,7 +93,7 @@ long.describe(
       for (const difference of [{ key: '/locks/job/other' }, { create: 9 }]) {
         const { own } = await enqueue();
         await context.answer('list', page([{ ...own, ...difference }]));
-        expect(context.pending.splice(0).map(({ op }) => op)).to.deep.equal(['revoke', 'grant']);
+        expect(context.pending.splice(0).map(({ op }) => op)).to.deep.equal(['revoke', 'get', 'grant']);
       }
     });
 
@@ -130,8 +148,9 @@ long.describe(
 
     it('a rejected write or listing ends the wait with its error, and gives up the lease', async () => {
       const outcome = outcomeOf(lock(context, 'job'));
+      await answerProbe();
       await context.answer('grant', { lease: 7, ttl: 10 }, { ttl: 10 });
-      await context.refuse('set', 'DENIED');
+      await context.refuse('txn', 'DENIED');
       await context.answer('revoke');
       const second = await enqueue();
       await context.refuse('list', 'DENIED');
@@ -145,9 +164,10 @@ long.describe(
 
     it('a client whose lease is lost while it writes its key starts again', async () => {
       const outcome = outcomeOf(lock(context, 'job'));
+      await answerProbe();
       await context.answer('grant', { lease: 7, ttl: 10 });
       await context.replaceCluster();
-      expect([outcome.state, context.ops]).to.deep.equal(['pending', ['grant']]);
+      expect([outcome.state, context.ops]).to.deep.equal(['pending', ['get', 'grant']]);
     });
 
     it('a holder watches its key, and revokes its lease once when the key is removed', async () => {
@@ -221,11 +241,14 @@ long.describe(
 
     it('a candidate with an explicit timeout gives up only until it has been in the queue', async () => {
       const first = outcomeOf(elect(context, 'job', 'me', {}, true));
+      await answerProbe();
       await context.refuse('grant', 'TIMEOUT');
       const second = outcomeOf(elect(context, 'job', 'me', {}, true));
+      await answerProbe();
       await context.answer('grant', { lease: 7, ttl: 900 });
-      await context.answer('set', { mod: 10 });
+      await context.answer('txn', written('a', 'b'));
       await context.replaceCluster();
+      await answerProbe();
       await context.refuse('grant', 'TIMEOUT');
       expect([first.state, second.state]).to.deep.equal(['rejected', 'pending']);
     });
