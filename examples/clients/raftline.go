@@ -476,16 +476,16 @@ func (c *Client) open(ctx context.Context, limit time.Duration) (err error) {
 			c.hangUp()
 		}
 	}()
+	requests := []Fields{{"op": "status"}}
 	if c.options.User != "" {
 		if c.tls == nil { // a node that speaks only TLS says so in its first reply, and must not get the password in clear text
 			if err = c.conn.exchange(Fields{"op": "ping"}, nil, limit); err != nil {
 				return err
 			}
 		}
+		// A node checks a login before it looks at the next request, so the status need not wait for its reply.
 		login := Fields{"op": "auth", "user": c.options.User, "password": c.options.Password}
-		if err = c.conn.exchange(login, nil, limit); err != nil {
-			return err
-		}
+		requests = append([]Fields{login}, requests...)
 	}
 	var status struct {
 		Cluster, Origin string
@@ -493,7 +493,7 @@ func (c *Client) open(ctx context.Context, limit time.Duration) (err error) {
 		Leader          *struct{}
 		Behind          bool
 	}
-	if err = c.conn.exchange(Fields{"op": "status"}, &status, limit); err != nil {
+	if err = c.conn.exchangeTogether(requests, &status, limit); err != nil {
 		return err
 	}
 	if status.Cluster == "" || status.Origin == "" {
@@ -508,27 +508,47 @@ func (c *Client) open(ctx context.Context, limit time.Duration) (err error) {
 	return nil
 }
 
-// exchange sends a request, and reads the reply with its id. An error without an id is about the line or the connection.
 func (c *connection) exchange(request Fields, reply any, limit time.Duration) error {
-	c.lastID++
-	id := request["id"]
-	if id == nil {
-		id = c.lastID
+	return c.exchangeTogether([]Fields{request}, reply, limit)
+}
+
+// exchangeTogether sends requests that the node answers in order. It returns the first error, or else decodes the last reply.
+func (c *connection) exchangeTogether(requests []Fields, reply any, limit time.Duration) error {
+	var lines []byte
+	ids := make([]any, len(requests))
+	for i, request := range requests {
+		c.lastID++
+		if ids[i] = request["id"]; ids[i] == nil {
+			ids[i] = c.lastID
+		}
+		line, err := json.Marshal(with(request, Fields{"id": ids[i]}))
+		if err != nil {
+			return &Error{Code: "BAD_REQUEST", Message: err.Error(), Definite: true}
+		}
+		lines = append(append(lines, line...), '\n')
 	}
-	line, err := json.Marshal(with(request, Fields{"id": id}))
-	if err != nil {
-		return &Error{Code: "BAD_REQUEST", Message: err.Error(), Definite: true}
+	c.SetWriteDeadline(time.Now().Add(limit))
+	if _, err := c.Write(lines); err != nil {
+		return err
 	}
+	last := len(requests) - 1
+	for i, request := range requests[:last] {
+		if err := c.receive(request, ids[i], nil, limit); err != nil {
+			return err
+		}
+	}
+	return c.receive(requests[last], ids[last], reply, limit)
+}
+
+// receive reads the reply with the id of a request. An error without an id is about the line or the connection.
+func (c *connection) receive(request Fields, id, reply any, limit time.Duration) (err error) {
+	var line []byte
 	var sent, received struct {
 		ID    any
 		Error *Error
 	}
 	idJSON, _ := json.Marshal(id)
 	json.Unmarshal(idJSON, &sent.ID) // so that both ids have the same type
-	c.SetWriteDeadline(time.Now().Add(limit))
-	if _, err = c.Write(append(line, '\n')); err != nil {
-		return err
-	}
 	c.SetReadDeadline(time.Now().Add(limit))
 	for {
 		if line, err = c.reader.ReadBytes('\n'); err != nil {

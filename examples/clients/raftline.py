@@ -287,13 +287,15 @@ class Raftline:
                     raise ssl.SSLCertVerificationError("the certificate names neither a node nor this host")
             connection = _Connection(stream)
             # A node that speaks only TLS says so in its first reply, and must not get the password in clear text.
-            greeting = self._login and not self._tls and {"op": "ping"}
-            for request in filter(None, (greeting, self._login, {"op": "status"})):
-                reply = connection.ask(request, limit)
-                if not reply["ok"]:
-                    if reply["error"]["retry"]:
-                        raise OSError(reply["error"]["message"])
-                    raise RaftlineError(reply["error"])
+            greeting = [[{"op": "ping"}]] if self._login and not self._tls else []
+            # A node checks a login before it looks at the next request, so the status need not wait for its reply.
+            login = [self._login] if self._login else []
+            for requests in [*greeting, [*login, {"op": "status"}]]:
+                for reply in connection.ask_together(requests, limit):
+                    if not reply["ok"]:
+                        if reply["error"]["retry"]:
+                            raise OSError(reply["error"]["message"])
+                        raise RaftlineError(reply["error"])
             if reply["cluster"] is None or "origin" not in reply:
                 raise OSError("the node belongs to no cluster yet")
         except BaseException:
@@ -524,9 +526,18 @@ class _Connection:
         self.is_promising = False  # whether the node knew a leader, and was not behind
 
     def ask(self, request, limit):
+        (reply,) = self.ask_together([request], limit)
+        return reply
+
+    def ask_together(self, requests, limit):
+        """Sends requests that the node answers in order, and yields their replies."""
+        ids = [request.get("id", next(self._ids)) for request in requests]
+        self._send([{**request, "id": request_id} for request, request_id in zip(requests, ids)], limit)
+        for request, request_id in zip(requests, ids):
+            yield self._receive(request, request_id, limit)
+
+    def _receive(self, request, request_id, limit):
         """The reply with the id of the request. An error without an id is about the line or the connection."""
-        request_id = request.get("id", next(self._ids))
-        self._send({**request, "id": request_id}, limit)
         end = time.monotonic() + limit
         while True:
             reply = self.read(limit)
@@ -546,7 +557,7 @@ class _Connection:
         for is_last in (False, True):
             try:
                 if is_last:
-                    self._send({"op": "ping"}, SILENCE)
+                    self._send([{"op": "ping"}], SILENCE)
                 return self.read(SILENCE)
             except (OSError, ValueError) as problem:
                 if _is_from_signal_handler(problem):
@@ -554,9 +565,9 @@ class _Connection:
                 if is_last or not isinstance(problem, socket.timeout):
                     return None
 
-    def _send(self, request, limit):
+    def _send(self, requests, limit):
         self._stream.settimeout(limit)
-        self._stream.sendall(json.dumps(request).encode() + b"\n")
+        self._stream.sendall(b"".join(json.dumps(request).encode() + b"\n" for request in requests))
 
     def read(self, limit):
         self._stream.settimeout(limit)

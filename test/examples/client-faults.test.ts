@@ -221,6 +221,24 @@ long.describe('the single-file clients under faults', function () {
         expect(received.map(({ op }) => op)).to.deep.equal(['ping']);
       });
 
+      it(`the client for ${language} needs one round trip for its login and the status, and then reads`, async () => {
+        let loginId = 0;
+        const server = await startScriptedServer(
+          ({ id, op }, socket) => {
+            // The login gets no reply until the status has arrived.
+            if (op === 'auth') loginId = id;
+            else if (op !== 'status') reply(socket, id, { ok: true, value: 'v' });
+            else for (const each of [loginId, id]) reply(socket, each, STATUS);
+          },
+          { greets: false },
+        );
+        cleanups.push(() => server.close());
+        const env = { ADDRESSES: server.address, DB_USER: 'app', THREADS: '1', TIMEOUT: '10' };
+        expect(await scenario('threads', env).finish()).to.deep.equal([['got', 'v']]);
+        // With TLS, its handshake takes the place of the ping.
+        expect(server.received.map(({ op }) => op)).to.deep.equal(['ping', 'auth', 'status', 'get']);
+      });
+
       it(`the client for ${language} logs in again when its login has ended, and repeats a write with its seq`, async () => {
         const writes: unknown[] = [];
         const { address } = await scriptedNode(({ id, op, session, seq }, socket) => {
