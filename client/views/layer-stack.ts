@@ -22,8 +22,6 @@ export class LayerStack {
   readonly problems: string[] = [];
   readonly #named: Layers;
   readonly #keySpace: KeySpace;
-  /** The base keys that have decided all this, by their layer. */
-  readonly #texts = new Map<string, ReturnType<BaseKeyLookup>>();
 
   constructor(named: Layers, textOf: BaseKeyLookup, keySpace: KeySpace) {
     this.#named = named;
@@ -38,12 +36,6 @@ export class LayerStack {
       this.#addBases(chain);
       this.prefixes.push(layer);
     }
-  }
-
-  /** Whether these base keys would give the same stack. */
-  isValidFor(textOf: BaseKeyLookup): boolean {
-    for (const [layer, text] of this.#texts) if (textOf(layer) !== text) return false;
-    return true;
   }
 
   /** A layer over its bases, lowest first. */
@@ -77,7 +69,6 @@ export class LayerStack {
   #baseOf(layer: string, textOf: BaseKeyLookup): string | undefined {
     if (this.#named.alone.includes(layer)) return undefined;
     const text = textOf(layer);
-    this.#texts.set(layer, text);
     if (text === undefined) return undefined;
     // Only the whole path shows whether a base is inside a namespace.
     const base = parseBase(this.#keySpace.absoluteKey(layer), text);

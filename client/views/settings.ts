@@ -104,7 +104,11 @@ export function settings<Values extends object>(
 
   const readLayers = (some: readonly Layer[]): Reading =>
     read(
-      some.map(layer => ({ ...layer, isSecret: (key: string) => view.isDecrypted(layer.prefix, key) })),
+      some.map(({ prefix, entries }) => ({
+        prefix,
+        entries,
+        isSecret: (key: string) => view.isDecrypted(prefix, key),
+      })),
       READERS.settings,
     );
   const view = new View(context, {
@@ -157,6 +161,7 @@ export function settings<Values extends object>(
   /** The required layers that have just lost their last value, and with it that of one of these settings. */
   function findVanishedLayers(changes: readonly CacheChange[], names: readonly string[]): string[] {
     const removed = changes.filter(({ entry, before }) => entry === undefined && before?.lease === undefined);
+    if (removed.length === 0) return [];
     const removedKeys = removed.map(({ key }) => key);
     const isOptional = (prefix: string) =>
       named.prefixes.includes(prefix) && !named.required.includes(prefix);
@@ -171,10 +176,10 @@ export function settings<Values extends object>(
 
   /** A base may have come or gone. Its key has changed then, which affects every setting. */
   function updateLayers(): void {
+    if (layers === view.layers) return;
     const before = layers.map(({ prefix }) => prefix);
     layers = view.layers;
     const after = layers.map(({ prefix }) => prefix);
-    if (isDeepStrictEqual(before, after)) return;
     for (const reader of readers.values())
       reader.renumberLayers(index => after.indexOf(before[index] as string));
   }

@@ -98,6 +98,7 @@ export class ViewDecryption {
 
   #findUnreadable(layers: ViewLayers): UnreadableSecret[] {
     const owners = this.#unreadableEntries;
+    if (owners.size === 0) return [];
     const storedLayers = () =>
       layers.findIn(target => this.#parts.feeds.get(idOfTarget(target))?.nextEntries);
     return Array.from(this.#secrets.findFailures([...owners.keys()], storedLayers), ([entry, error]) => ({

@@ -12,6 +12,12 @@ export interface ViewLayer<Entries = ReadonlyMap<string, Entry>> {
   readonly entries: Entries;
 }
 
+interface BaseSource {
+  readonly id: string;
+  readonly key: string;
+  readonly text: ReturnType<BaseKeyLookup>;
+}
+
 /**
  * The layers of a view with their bases. The staged entries may name other bases than the published ones. The view then
  * follows both, and publishes the new stack together with those entries.
@@ -23,21 +29,26 @@ export class ViewLayers {
   readonly #feeds: ReadonlyMap<string, Feed>;
   #published: LayerStack;
   #next: LayerStack;
+  /** Memoises `published`. */
+  #publishedLayers: readonly ViewLayer[] | undefined;
+  /** The base keys that `#next` depends on. Each revision checks them, so they are not looked up again. */
+  #sources: readonly BaseSource[] = [];
 
   constructor(named: Layers, keySpace: KeySpace, feeds: ReadonlyMap<string, Feed>) {
     this.#named = named;
     this.#keySpace = keySpace;
     this.#feeds = feeds;
-    this.#published = this.#stackOf(() => undefined);
-    this.#next = this.#published;
+    this.#next = this.#stackStaged();
+    this.#published = this.#next;
   }
 
-  /** The published layers, lowest first. */
-  get published(): ViewLayer[] {
-    return this.#published.prefixes.map(prefix => ({
+  /** The published layers, lowest first. It is the same array until a base key changes. */
+  get published(): readonly ViewLayer[] {
+    this.#publishedLayers ??= this.#published.prefixes.map(prefix => ({
       prefix,
       entries: this.#feedOf(prefix)?.entries ?? new Map(),
     }));
+    return this.#publishedLayers;
   }
 
   /** What the view must follow, by id. */
@@ -61,16 +72,19 @@ export class ViewLayers {
 
   /** Takes the bases from the staged entries. Returns true if `targets` may have changed. */
   stage(): boolean {
-    if (this.#next.isValidFor(this.#nextTextOf)) return false;
-    this.#next = this.#stackOf(this.#nextTextOf);
+    const isUnchanged = ({ id, key, text }: BaseSource) =>
+      this.#feeds.get(id)?.nextEntry(key)?.value === text;
+    if (this.#sources.every(isUnchanged)) return false;
+    this.#next = this.#stackStaged();
     return true;
   }
 
   /** Returns true if `targets` may have changed. */
   publish(): boolean {
-    const hasChanged = this.#published !== this.#next;
+    if (this.#published === this.#next) return false;
     this.#published = this.#next;
-    return hasChanged;
+    this.#publishedLayers = undefined;
+    return true;
   }
 
   /** Why the staged entries, which must be from one revision, do not show what the reader should get. */
@@ -103,7 +117,19 @@ export class ViewLayers {
     return `${excerpt(layer)} has lost the key that names its base ${excerpt(base)}; restore it with raftline apply`;
   }
 
-  readonly #nextTextOf: BaseKeyLookup = layer => this.#feedOf(layer)?.nextEntry(baseKeyOf(layer))?.value;
+  #stackStaged(): LayerStack {
+    const sources: BaseSource[] = [];
+    this.#sources = sources;
+    return this.#stackOf(prefix => {
+      const text = this.#nextTextOf(prefix);
+      sources.push({ id: idOfTarget({ prefix }), key: baseKeyOf(prefix), text });
+      return text;
+    });
+  }
+
+  #nextTextOf(layer: string): ReturnType<BaseKeyLookup> {
+    return this.#feedOf(layer)?.nextEntry(baseKeyOf(layer))?.value;
+  }
 
   #stackOf(textOf: BaseKeyLookup): LayerStack {
     return new LayerStack(this.#named, textOf, this.#keySpace);

@@ -209,7 +209,7 @@ export class View implements SyncableView {
   }
 
   /** The published layers with their bases, lowest first. Their maps are updated in place. */
-  get layers(): ViewLayer[] {
+  get layers(): readonly ViewLayer[] {
     return this.#layers?.published ?? [];
   }
 
@@ -391,8 +391,9 @@ export class View implements SyncableView {
 
   #advance(): void {
     const feeds = this.#withoutForbiddenBases(this.#feedList);
-    const denied = this.#withoutForbiddenBases([...this.#rejectedFeeds]).find(({ denial }) => denial);
-    this.#denialWarning.update(denied?.denial);
+    this.#denialWarning.update(
+      this.#rejectedFeeds.size === 0 ? undefined : feeds.find(({ denial }) => denial)?.denial,
+    );
     const reachedRev = feeds.reduce((min, { rev }) => Math.min(min, rev), Number.POSITIVE_INFINITY);
     for (const feed of feeds) feed.stageUpTo(reachedRev);
     this.#dueRev = feeds.reduce((max, { dueRev }) => Math.max(max, dueRev), this.#dueRev);
