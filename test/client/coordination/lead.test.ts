@@ -91,7 +91,7 @@ long.describe(
       const controller = new AbortController();
       const outcome = outcomeOf(once(context, 'job', '2027', () => {}, { signal: controller.signal }));
       await context.answer('get', { value: null });
-      expect(context.ops).to.deep.equal(['grant']);
+      expect(context.ops).to.deep.equal(['get', 'grant']);
       controller.abort();
       await flush();
       expect(outcome.error).to.include({ name: 'AbortError' });
