@@ -220,7 +220,7 @@ export function versionMismatch(node: unknown, { incarnation }: RawFields): Fail
   if (incarnation !== undefined) return undefined;
   const problem = `${quoted(node)} runs a version of raftline before 0.13.0, which cannot be in a cluster with ${VERSION}`;
   return mismatch(
-    `${problem}: upgrade all nodes to 0.14.0 first, or stop all nodes and start them with ${VERSION}`,
+    `${problem}: upgrade one release at a time, or stop all nodes and start them with ${VERSION}`,
   );
 }
 

@@ -51,9 +51,7 @@ describe(
       const stopListening = addEventsListener(({ message }) => logged.push(message));
       const [{ error }] = [await dial({ incarnation: undefined }), await dial({ incarnation: undefined })];
       stopListening();
-      expect(error?.message).to.match(
-        /n2.* before 0.13.0.*upgrade all nodes to 0.14.0 first, or stop all nodes/,
-      );
+      expect(error?.message).to.match(/n2.* before 0.13.0.*upgrade one release at a time, or stop all nodes/);
       expect(logged).to.deep.equal([error?.message]);
       expect(await dial({})).to.include({ ok: true });
     });

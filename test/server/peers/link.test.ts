@@ -80,7 +80,7 @@ describe(
         lines: 1,
         cause: 'rejected',
       });
-      expect(link?.failure?.reason).to.include('upgrade all nodes to 0.14.0 first');
+      expect(link?.failure?.reason).to.include('upgrade one release at a time');
     });
 
     it('a link sends its handshake before any message', async () => {

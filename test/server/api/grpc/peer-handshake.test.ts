@@ -130,7 +130,7 @@ describe('peer calls over gRPC', () => {
   });
 
   const invalidHandshakes: [title: string, greeting: object, words: RegExp][] = [
-    ['a version before 0.13.0', { ...GREETING, incarnation: undefined }, /upgrade all nodes to 0.14.0 first/],
+    ['a version before 0.13.0', { ...GREETING, incarnation: undefined }, /upgrade one release at a time/],
     ['of another cluster', { ...GREETING, cluster: 'other' }, /belongs to cluster .*, not "other"/],
     ['for another node', { ...GREETING, to: 'n9' }, /this is n1, not "n9"/],
     ['from a node that is no member', { ...GREETING, from: 'n9' }, /has no member "n9"/],
