@@ -1,6 +1,7 @@
 import type { Client } from '../../../client/client.ts';
-import { LEASED_OMISSION_WARNING, wasSkipped } from '../../../client/keys/history.ts';
+import { LEASED_OMISSION_WARNING } from '../../../client/keys/history.ts';
 import type { Change, ChangesReply } from '../../../client/results.ts';
+import { startsInSkippedRevisions } from '../../../client/tooling/read/states.ts';
 import { isInitialRevision } from '../../../src/wire/limits.ts';
 import { truncateText } from '../../../src/wire/text.ts';
 import { clientCommand, reportNoResult, sendRequest } from '../../program/command-context.ts';
@@ -100,7 +101,8 @@ async function warnIfCompacted(
     before.rev > oldest.rev ||
     (from !== undefined && from > oldest.rev) ||
     (since !== undefined && oldest.time !== undefined && Date.parse(oldest.time) < since.getTime());
-  if (isComplete || (from !== undefined && (await wasSkipped(client, { prefix }, from - 1)))) return;
+  if (isComplete || (from !== undefined && (await startsInSkippedRevisions(client, { prefix }, from))))
+    return;
   const time = oldest.time === undefined ? '' : `, of ${formatLocalTime(oldest.time)}`;
   printError(
     `changes: history up to revision ${oldest.rev}${time} has been compacted (serve --history-time keeps more)`,

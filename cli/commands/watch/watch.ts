@@ -1,6 +1,6 @@
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
-import { wasSkipped } from '../../../client/keys/history.ts';
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../../client/results.ts';
+import { startsInSkippedRevisions } from '../../../client/tooling/read/states.ts';
 import { ENDING_FOR_RESTART } from '../../../client/views/denials.ts';
 import { listingFilter } from '../../../config/document/listing.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
@@ -163,7 +163,7 @@ printed if earlier changes may be missing. Exits with 1 if there are no changes.
       );
     }
     const isComplete = keyHistory.from <= from || keyHistory.events[0]?.prev === null;
-    if (!isComplete && !invocation.flags.quiet && !(await wasSkipped(client, { key }, from - 1)))
+    if (!isComplete && !invocation.flags.quiet && !(await startsInSkippedRevisions(client, { key }, from)))
       printError(`${errorPrefix}: history before revision ${keyHistory.from} has been compacted`);
     return 0;
   },
