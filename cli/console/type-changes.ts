@@ -1,5 +1,5 @@
 /* A slip in an editor often changes the type of a value, so the user must confirm each such change. */
-import { OutlineIndex } from '../../config/document/outline-index.ts';
+import { stringKeysIn } from '../../client/tooling/read/reader.ts';
 import { describePosition, findJsonFault } from '../../src/text/json-fault.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import type { ValueChange } from './diffs.ts';
@@ -23,15 +23,11 @@ export function typeChangeOf(
 
 /** Phrases such as `of /app/port from a number to text`, for the keys whose values change. */
 export function typeChangesIn({ before, after }: PrefixTexts): string[] {
-  const [oldMembers, members] = [new OutlineIndex(before).members, new OutlineIndex(after).members];
+  const [oldStrings, strings] = [stringKeysIn(before), stringKeysIn(after)];
   return [...after].flatMap(([key, value]) => {
     const change = { before: before.get(key) ?? null, after: value };
     if (change.before === value) return [];
-    const phrase = typeChangeOf(
-      change,
-      oldMembers.get(key)?.type === 'string',
-      members.get(key)?.type === 'string',
-    );
+    const phrase = typeChangeOf(change, oldStrings.has(key), strings.has(key));
     return phrase === undefined ? [] : `of ${escapeInvisible(key)} ${phrase}`;
   });
 }

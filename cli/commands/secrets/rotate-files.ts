@@ -1,8 +1,7 @@
 /* `raftline secrets rotate --file`. It replaces tokens in the text of a file, so comments and the encoding stay. */
 import { realpathSync } from 'node:fs';
 import { hasCode } from '../../../client/errors.ts';
-import { isToken, rotateToken, tokenPartsOf } from '../../../client/tooling/apply/tokens.ts';
-import type { ValuePart } from '../../../config/document/encrypted.ts';
+import { isToken, rotateToken, tokenPartsOf, type ValuePart } from '../../../client/tooling/apply/tokens.ts';
 import { digestOf, parseToken } from '../../../config/document/token.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
 import { describeFault, locateKey, readSourceOf } from '../../manifest/layer-files.ts';

@@ -17,6 +17,8 @@ import { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
 import { ignoring } from '../../errors.ts';
 
+export type { ValuePart };
+
 /** What remains of a token if either end is lost. Every age file starts with the same base64. */
 const TOKEN_FRAGMENT = /^encrypted:[\da-f]+$|encrypted:[\da-f]{8}:|YWdlLWVuY3J5cHRpb24/;
 

@@ -55,9 +55,15 @@ export async function describeKey(client: Client, key: string): Promise<KeyDescr
   const texts = textsOf(await readOuterOutlines(contextOfClient(client), key, {}));
   const outlines = outlinesIn(name => texts.get(name));
   return {
-    isString: new OutlineIndex(texts).members.get(key)?.type === 'string',
+    isString: stringKeysIn(texts).has(key),
     shapeIn: (prefix, root) => splitKey(prefix, key, root, outlines).at(-1)?.shape ?? root,
   };
+}
+
+/** The keys that the outlines among these texts list as strings. */
+export function stringKeysIn(texts: ReadonlyMap<string, string>): Set<string> {
+  const { members } = new OutlineIndex(texts);
+  return new Set([...members].flatMap(([key, { type }]) => (type === 'string' ? key : [])));
 }
 
 /** Decrypts only what the policies will encrypt again when the value is written back. */

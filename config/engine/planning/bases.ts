@@ -5,7 +5,8 @@
 
 import { isBaseKey } from '../../document/base.ts';
 import { kindOfChange } from '../findings/verdicts.ts';
-import type { Change, ValuesGoal } from './goals.ts';
+import type { Change } from './change.ts';
+import type { ValuesGoal } from './goals.ts';
 import type { PlanFinding } from './warnings.ts';
 
 /** `apply` decides a base. A rollback or the import of an export restores one. Nothing else writes or removes one. */

@@ -6,7 +6,6 @@ import type { EncryptionPolicy } from '../../document/encrypted.ts';
 import type { PathPatterns } from '../../document/path-patterns.ts';
 import type { JsonParser } from '../../document/tree.ts';
 import type { ReadFinding } from '../reading/warnings.ts';
-import type { Inheritance } from './inheritance.ts';
 import type { HiddenKey, PlanFinding } from './warnings.ts';
 
 export interface PlanPolicy extends EncryptionPolicy {
@@ -162,16 +161,4 @@ export interface Draft {
   readonly skipped?: ReadonlyMap<string, SkipReason>;
   /** The keys that are left alone because they have a lease in the target or in the source. */
   readonly leased?: readonly string[];
-}
-
-/** A planned change, as the rules see it. Its keys are spelled as in the policies. */
-export interface Change {
-  readonly goal: Goal;
-  readonly policies: readonly PlanPolicy[];
-  readonly stored: ReadonlyMap<string, Version>;
-  readonly inherited: Inheritance;
-  readonly writes: readonly Write[];
-  readonly draft: Draft;
-  readonly keyOf: (name: string) => string;
-  readonly base: string;
 }

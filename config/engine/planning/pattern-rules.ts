@@ -6,7 +6,8 @@ import { missesNarrowly } from '../../document/key-pattern.ts';
 import { isOutline } from '../../document/outline.ts';
 import { PathPatterns } from '../../document/path-patterns.ts';
 import { leavesOf, looksSecret, nearMissesOf, unprotectedSecrets } from '../secrets.ts';
-import type { Change, PlanPolicy } from './goals.ts';
+import type { Change } from './change.ts';
+import type { PlanPolicy } from './goals.ts';
 import type { PlanFinding } from './warnings.ts';
 
 export const PATTERN_SETTINGS = ['sensitive', 'encrypt', 'pinned'] as const;

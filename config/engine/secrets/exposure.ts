@@ -1,6 +1,7 @@
 /* A precaution against an edit that stores a decrypted secret as plain text. It finds only literal copies. */
 import type { ValuePart } from '../../document/encrypted.ts';
-import type { Change, Version } from '../planning/goals.ts';
+import type { Change } from '../planning/change.ts';
+import type { Version } from '../planning/goals.ts';
 import { isBlankText, type Leaf, looksSecret, markedLeavesOf } from '../secrets.ts';
 import { LIKE_JSON, placeOf } from './replacements.ts';
 import type { SecretFinding } from './warnings.ts';

@@ -3,7 +3,8 @@
 import { isCiphertext, type ValuePart } from '../../document/encrypted.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { isSensitive, KEPT_VALUE } from '../../document/sensitive.ts';
-import type { Change, PlanPolicy } from '../planning/goals.ts';
+import type { Change } from '../planning/change.ts';
+import type { PlanPolicy } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
 import {
   isBlankText,
