@@ -1,15 +1,28 @@
 /* Reads what lies below a layer. A base that the user may not read ends the chain, and so is not checked. */
 
-import { chainOf, isBaseKey, layerOfBaseKey } from '../../config/document/base.ts';
+import { baseKeyOf, chainOf, isBaseKey, layerOfBaseKey } from '../../config/document/base.ts';
+import { directoriesOf } from '../../config/document/outline.ts';
 import type { Version } from '../../config/engine/plan.ts';
 import type { ClientContext } from '../context/context.ts';
 import { ignoring } from '../errors.ts';
 import { type KeyState, readState } from '../keys/key-state.ts';
+import { readPermitted } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
+import type { Entry } from '../results.ts';
 
 export type KeyedVersion = Version & { readonly key: string };
 
 export const ignoreUnreadable = ignoring('DENIED', 'BAD_REQUEST', 'COMPACTED');
+
+/** The base keys of the directories around a prefix, which is then a section of a layer. */
+export function readOuterBaseKeys(
+  context: ClientContext,
+  prefix: string,
+  options: CallOptions,
+): Promise<Entry[]> {
+  const directories = directoriesOf(prefix).filter(directory => directory !== prefix);
+  return readPermitted(context, directories.map(baseKeyOf), options);
+}
 
 /** The base keys among `known`, and what `readBase` finds in each base that they lead to. That includes its base key. */
 export async function followBases(

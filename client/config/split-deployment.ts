@@ -11,7 +11,7 @@ import { changePages } from '../keys/history.ts';
 import { isSelected } from '../keys/key-selection.ts';
 import { type KeyState, readPastState } from '../keys/key-state.ts';
 import type { CallOptions } from '../options.ts';
-import { followBases, ignoreUnreadable, type KeyedVersion, readLayer } from './bases.ts';
+import { followBases, ignoreUnreadable, type KeyedVersion, readLayer, readOuterBaseKeys } from './bases.ts';
 import type { ReviewablePlan } from './change-plan.ts';
 import { byKey, loadPolicies, withoutReencryptions } from './target.ts';
 
@@ -31,13 +31,16 @@ export async function findSplitDeployment(
 ): Promise<Finding[]> {
   const { present, pastRev } = rollback;
   const { result, restored } = resultOf(rollback);
+  // A prefix may be a section of a layer. A single key goes back without this check.
+  if (typeof present.keys === 'string' && restored.size > 0 && ![...result.keys()].some(isBaseKey))
+    for (const entry of await readOuterBaseKeys(context, present.keys, options)) result.set(entry.key, entry);
   const layers = [...result.keys()]
     .flatMap(key => layerOfBaseKey(key) ?? [])
-    .filter(layer => isSelected(present.keys, layer) && [...restored].some(key => key.startsWith(layer)));
+    .filter(layer => [...restored].some(key => key.startsWith(layer)));
   if (layers.length === 0) return [];
   const bases = new OuterBases(context, rollback, result, options);
   const [now, then] = [await bases.readNow(), await bases.readThen()];
-  const differing = findChangedInheritance(result, layers, then, now);
+  const differing = findChangedInheritance(result, layers, then, now, key => isSelected(present.keys, key));
   if (differing.size === 0) return [];
 
   const undone = await revisionsOf(context, present.base, restored, pastRev, options);

@@ -23,8 +23,8 @@ same way. If the history no longer has a key at that point, nothing is written a
 --keep-versions retains that history longer. To select a version by time, use the exact time that "changes" shows at a
 terminal or with --json.
 
-The rollback of a layer stops if a revision that it undoes also changed a value that the layer would inherit, and that value
-still differs. It then names the rollback that undoes both. With only:PREFIX, the layer goes back alone.
+The rollback of a layer or its section stops if a revision that it undoes also changed a value that it would inherit, and
+that value still differs. It then names the rollback that undoes both. With only:PREFIX, the prefix goes back alone.
 
 ${PLAN_HELP}
 

@@ -1,8 +1,7 @@
-import { baseKeyOf, isBaseKey } from '../../../config/document/base.ts';
-import { directoriesOf } from '../../../config/document/outline.ts';
+import { isBaseKey } from '../../../config/document/base.ts';
 import type { PlanPolicy, Version } from '../../../config/engine/plan.ts';
 import type { Identity } from '../../age/identity.ts';
-import { readBases } from '../../config/bases.ts';
+import { readBases, readOuterBaseKeys } from '../../config/bases.ts';
 import { changePlanOf, type PlanWithFindings } from '../../config/change-plan.ts';
 import {
   contextOfClient,
@@ -12,7 +11,6 @@ import {
   targetOf,
 } from '../../config/target.ts';
 import { readState } from '../../keys/key-state.ts';
-import { readPermitted } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
 
 export interface EditedValue {
@@ -53,12 +51,9 @@ export async function loadDocument(
   const context = contextOfClient(client);
   const identity = identityFrom(context, options);
   const state = await readState(context, { keys: prefix, base: prefix }, {});
-  const outerBaseKeys = directoriesOf(prefix)
-    .filter(directory => directory !== prefix)
-    .map(baseKeyOf);
   const [target, outer] = await Promise.all([
     targetOf(context, state, {}),
-    readPermitted(context, outerBaseKeys, {}),
+    readOuterBaseKeys(context, prefix, {}),
   ]);
   const baseEntries = await readBases(context, [...outer, ...state.entries.values()]);
   const entries = new Map(target.entries);

@@ -80,20 +80,20 @@ export class Inheritance {
   }
 }
 
-/** The keys of the bases that make these layers inherit something else with `after` than with `before`. */
+/** The keys of the bases that make these layers inherit something else with `after` than with `before`, at a selected key. */
 export function findChangedInheritance(
   entries: Target['entries'],
   layers: readonly string[],
   before: Target['entries'],
   after: Target['entries'],
+  selects: (key: string) => boolean,
 ): Set<string> {
   const [old, next] = [before, after].map(
     baseEntries => new Inheritance({ entries, policies: [], baseEntries }, layers),
   ) as [Inheritance, Inheritance];
   const sources: (string | undefined)[] = [];
-  for (const key of new Set(
-    [old, next].flatMap(({ values, members }) => [...values.keys(), ...members.keys()]),
-  )) {
+  const keys = [old, next].flatMap(({ values, members }) => [...values.keys(), ...members.keys()]);
+  for (const key of new Set(keys.filter(selects))) {
     const [was, is] = [old.memberAt(key), next.memberAt(key)];
     if (was.text !== is.text) sources.push(old.values.get(key)?.key, next.values.get(key)?.key);
     // An outline may record the type of an old value for the first time.

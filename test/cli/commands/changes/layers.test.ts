@@ -77,6 +77,14 @@ layers:
       expect(await databaseIn('/shop/')).to.deep.equal({ name: 'new', host: 'old' });
     });
 
+    slow.it('stops for a section of a layer only if that section inherits the changed value', async () => {
+      const rev = await deploy('db: {name: old}', '{db: {host: old}, cache: {size: 1}}');
+      await deploy('db: {name: new}', '{db: {host: new}, cache: {size: 2}}');
+      await passes('/shop/prod/cache/', `--rev=${rev}`);
+      const commands = await stops('/shop/prod/db', rev);
+      expect(commands.map(([prefix]) => prefix)).to.deep.equal(['/shop/', 'only:/shop/prod/db/']);
+    });
+
     slow.it('names the bases, lowest first, if the common prefix is the whole store', async () => {
       useLayersIn('/');
       const rev = await deploy('db: {name: old}', 'db: {host: old}', 'size: 1');
