@@ -114,7 +114,11 @@ describe('the log of a dead node, on a page that is opened later', () => {
   /** Kills a node that has reported its log, and returns the log that a new page shows. */
   function logAfterKill({ isWatched }: { readonly isWatched: boolean }) {
     const node = { id: 'n1', state: 'running' };
-    const cluster = { ...stateOf({}), stage: { number: 8 }, nodes: [node], isWatched, watch: () => () => {} };
+    const watch = () => {
+      cluster.isWatched = true;
+      return () => {};
+    };
+    const cluster = { ...stateOf({}), stage: { number: 8 }, nodes: [node], isWatched, watch };
     const live = new LiveCluster(cluster as unknown as Cluster, () => {});
     live.report(node as NodeProcess, {
       raftline: 'report',
@@ -123,7 +127,6 @@ describe('the log of a dead node, on a page that is opened later', () => {
       counts: {},
     });
     node.state = 'killed';
-    live.recordCommand('kill n1', 'n1 is killed');
     const page = labWith({});
     const stopWatching = live.watch(event => page.handleEvent(JSON.parse(event)));
     stopWatching();
