@@ -56,7 +56,7 @@ lease are left alone. Without a trailing slash, /a means that key and all keys u
 A key that matches --exclude is neither written nor removed, and changing it is not a conflict. Patterns are relative to the prefix. * stands
 for any characters, including slashes, and a pattern also covers the keys below it. A JSON value is left alone as a whole if an
 excluded member of it would change. That causes a warning, as does a pattern that matches nothing. A pattern such as db.host that
-matches no key as it is written stands for db/host. One that misses a key only by case or by a dot is refused, as such a pin is.
+matches no key as it is written stands for db/host.
 
 Unless you pass --include-encrypted, a promotion leaves encrypted and sensitive keys alone. So does a rollback with an encrypted key
 that has changed, and it stops if a revision wrote that key together with one that would go back. Writing an encrypted key needs

@@ -53,11 +53,8 @@ nothing is lost. The node becomes the only member of a new cluster, with everyth
      until you have checked the data. A node whose --nodes lists the survivor
      joins it automatically. Start any other with --join in place of --nodes.
 
-A single node with corrupt files has no other copy. Run this on its directory too: it reports what is readable and what is lost,
-and with --yes the node continues with what is left. The corrupt log files are kept, with names that end in .damaged.
-
-If a node stopped serving because it bootstrapped a second cluster after losing its disk, this command makes it continue with the
-data of that second cluster. Stop the nodes of the first cluster before you do that.
+On a single node with corrupt files, the command reports what is lost, and with --yes keeps the rest. The corrupt log files
+stay, with names that end in .damaged. docs/guides/backup-and-restore.md has the steps after a split brain.
 
 The cluster gets a new id, so it rejects old members that come back. Revisions, watches, leases and sessions behave as after
 raftline restore.`,

@@ -79,11 +79,10 @@ URL. \${NAME} in a value is never expanded.
 Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. A layer
 of raftline apply is read over its bases, or alone as only:PREFIX. Write optional:PREFIX for a layer that may be empty. An
 imported null removes the variables of earlier layers at and below its path. Any other value leaves those below its path,
-with a warning. A later hosts[0] overrides the whole list, as in Spring. A later pool-name overrides an earlier poolName,
+with a warning. A later hosts[0] overrides the whole list. A later pool-name overrides an earlier poolName,
 unless one layer has both spellings or you pass --keep-case.
 
-The --cache-file has the last usable keys, and only this user can read it. When they are used, a warning gives their revision
-and age. A denied login or permission is still an error.
+The --cache-file has the last usable keys, and only this user can read it. A denial is still an error.
 
 Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers read most values the same way, and a warning
 names the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if

@@ -120,8 +120,7 @@ under PREFIX, except those with a lease.
 the value matches but the key has a lease, or "extra" with --prune), the key, its value in the cluster, and its value in the
 source.
 
---dry-run exits with 0, and prints the id of the diff on standard error. With --diff-id, nothing is written and the exit
-status is 1 unless the diff still has that id. Only an import that fits in one revision has an id.
+--dry-run exits with 0, and --diff-id with 1 if the diff has changed. Only an import that fits in one revision has an id.
 
   raftline import app.ndjson
   raftline import config.yaml --prefix /app/

@@ -160,8 +160,7 @@ nothing is written and the exit status is 1. An empty pipe never overwrites a va
 failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes. Without --bytes, a secret of one line
 loses its line end, if a policy masks or encrypts the key.
 
-Without --yes, a likely slip is refused: a text for a boolean, number or list from YAML, JSON or TOML, a key that hides such a
-member or spells it differently, a reference or a mask for a secret, or a secret that a pattern narrowly misses (see
+Without --yes, a likely slip is refused, such as a text for a number, or a mask for a secret (see
 docs/reference/documents.md).
 
 --if-changed suits scripts that run repeatedly: an unchanged value causes no new revision and no watch event.

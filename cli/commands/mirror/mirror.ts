@@ -70,16 +70,15 @@ export const mirror = clientCommand({
   usage: 'mirror PREFIX --to ADDRESS [--as PREFIX] [--status | --compare]',
   details: `Copies all keys under PREFIX, then replicates each change, including removals, until Ctrl-C. It waits out an outage of either
 cluster and resumes from its saved position, so it can be restarted at any time. If the source has compacted the missed history, the
-mirror compares all keys and writes the differences. It follows a restored or recovered source only if no key of the copy would
-change or be removed. Otherwise, and at an unrelated source, it exits with 1 unless --overwrite is given.
+mirror compares all keys and writes the differences. docs/guides/mirroring.md says when it needs --overwrite.
 
 Keys with a lease, such as locks and services, are not copied, because nothing would remove their copies while the mirror is down.
-A key that gets a lease is removed from the copy. A leased key never removes a key that the target has written itself.
+A key that gets a lease is removed from the copy.
 Policies are not copied either. A warning says which of their settings the target lacks.
 
 Treat the copy as read-only: the mirror does not detect other writes to it. The position is stored under /mirrors/ in the target
-cluster. If several mirrors run for the same copy, one is active and the others stand by. The active one resigns when it has
-been unable to read a cluster for 5 s. Keys that already exist under the target prefix are replaced only with --overwrite.
+cluster. Of several mirrors of one copy, the active one resigns when it has
+been unable to read a cluster for 5 s.
 
 --address, --user and --tls-… apply to the source cluster; the --to… options apply to the target.
 

@@ -105,8 +105,7 @@ status is still 0.
 
 --sensitive only masks values on display, and is not encryption. Globs also match the members of a JSON object or list, and
 then mask the whole value: */password masks the key db while it holds {"password":"x"}. --encrypt takes the same globs, and
-needs a --recipient. Clients then encrypt these keys and members before they send them. A new list needs --yes if a stored
-key would lose its encryption, its mask or its pin, or if a new glob misses one only by case or by a dot.
+needs a --recipient. Clients then encrypt these keys and members before they send them. docs/reference/documents.md says which globs need --yes.
 
   raftline policy set /production/ --keep-versions 50 --schema schema.json
   raftline policy set /canary/ --schema schema.json --partial
