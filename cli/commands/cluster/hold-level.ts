@@ -18,8 +18,7 @@ export const holdLevel = commandGroup(
     name: 'hold-level',
     about: 'holds the feature level, so that an upgrade can be rolled back',
     usage: 'hold-level on | hold-level off',
-    details: `When the last node is upgraded, the cluster raises its feature level, and older versions can no longer open its data. To keep
-a rollback possible, upgrade the first node and run this command. It looks for an upgraded member. The hold is replicated and survives restarts. Until it is
+    details: `Run this after you have upgraded the first node, as docs/guides/upgrades.md describes. It looks for an upgraded member. The hold is replicated and survives restarts. Until it is
 released, any node can be downgraded, and raftline status lists the features that are blocked.
 
   raftline hold-level on

@@ -43,18 +43,11 @@ export const recover = defineCommand({
   details: `Use this only when a majority of the voters will never come back. If they can come back, start them again instead: then
 nothing is lost. The node becomes the only member of a new cluster, with everything in its log.
 
-  1. Stop every node.
-  2. Run this without --yes on each remaining data directory. It changes
-     nothing, and prints the end of that log.
-  3. Choose the log whose last entry has the highest term, and among equal
-     terms the longest. Run this there with --yes.
-  4. Start that node again, with the same flags as before.
-  5. Start the other nodes with empty data directories, and keep the old ones
-     until you have checked the data. A node whose --nodes lists the survivor
-     joins it automatically. Start any other with --join in place of --nodes.
+Stop every node, and run this without --yes on each data directory. Then add --yes for the log whose last entry has the highest
+term, and among equal terms the longest. docs/guides/backup-and-restore.md has all steps, also after a split brain.
 
 On a single node with corrupt files, the command reports what is lost, and with --yes keeps the rest. The corrupt log files
-stay, with names that end in .damaged. docs/guides/backup-and-restore.md has the steps after a split brain.
+stay, with names that end in .damaged.
 
 The cluster gets a new id, so it rejects old members that come back. Revisions, watches, leases and sessions behave as after
 raftline restore.`,

@@ -84,8 +84,8 @@ With --once, COMMAND succeeds only once for each RUN id, such as a date, even if
 until it is done and exit with 0. If it fails, the next one tries, up to 3 attempts in all. If SIGTERM or SIGINT arrives
 while COMMAND runs, the RUN is not done, whatever COMMAND exits with. The first ten such stops do not count as attempts.
 
-A RUN whose id has a year or a Unix time is recorded for one day, and could then run again. Any other id requires --keep.
-A migration needs --keep forever, even if its id is a timestamp.
+A RUN can run again when its record expires, so a migration needs --keep forever, even if its id is a timestamp. An id without a
+year or a Unix time requires --keep.
 
   raftline lock report -- ./make-report
   raftline lock report --wait 0 -- ./make-report     only if nobody holds it
