@@ -18,7 +18,7 @@ import { findingPrinter } from '../program/warnings.ts';
 import { confirm } from './confirm.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
 import type { ClusterPolicy } from './policies.ts';
-import { REVEAL_DIFF_FLAG } from './sensitive.ts';
+import { REVEAL_FLAG } from './sensitive.ts';
 import { findViolations, plannedWritesOf, rejectViolations } from './violations.ts';
 
 export const REVIEW_FLAGS = {
@@ -45,12 +45,11 @@ export const PLAN_FLAGS = {
   },
   ...IDENTITY_FLAG,
   ...REVIEW_FLAGS,
-  ...REVEAL_DIFF_FLAG,
+  ...REVEAL_FLAG,
   json: { type: 'boolean', about: 'print a JSON object for each difference, and one with the new revision' },
 } satisfies Flags;
 
-export const PLAN_HELP = `The command shows the diff, asks for confirmation at a terminal, and commits all keys in one revision. If the target has
-changed since the diff, nothing is written and the exit status is 1. A change of more than about 1 MB is rejected. Keys with a
+export const PLAN_HELP = `The command shows the diff, asks for confirmation at a terminal, and commits all keys in one revision. If the target has changed since the diff, or --diff-id differs, nothing is written and the exit status is 1. A change of more than about 1 MB is rejected. Keys with a
 lease are left alone. Without a trailing slash, /a means that key and all keys under it.
 
 A key that matches --exclude is neither written nor removed, and changing it is not a conflict. Patterns are relative to the prefix. * stands
@@ -63,8 +62,7 @@ that has changed, and it stops if a revision wrote that key together with one th
 --identity, except for a rollback with unchanged recipients. A promotion never changes the keys that the policy of its target pins.
 A warning names the secrets and pinned keys that the target lacks.
 
---dry-run also checks schemas and quotas, and prints the id of the diff on standard error. With --diff-id, nothing is written and the
-exit status is 1 unless the diff still has that id. The id does not reveal sensitive values.`;
+--dry-run also checks schemas and quotas, and prints the id of the diff on standard error. The id does not reveal sensitive values.`;
 
 export function planOptionsOf(
   command: string,

@@ -9,7 +9,7 @@ import { colourise, formatCount, print, printError, quoteIfNeeded } from '../pro
 import { diffLines, needsLineDiff } from './line-diff.ts';
 import { describeOutlines, unchanged } from './outline-diff.ts';
 import type { ClusterPolicy } from './policies.ts';
-import { diffMaskingOf, MASK, type REVEAL_DIFF_FLAG } from './sensitive.ts';
+import { diffMaskingOf, MASK, type REVEAL_FLAG } from './sensitive.ts';
 
 /** One of the two states that a diff compares. */
 export interface Side {
@@ -24,7 +24,7 @@ const INDENT = '    ';
 /** Prints the differences, and on standard error how many keys were left out. */
 export async function printDiff(
   command: string,
-  invocation: Invocation<typeof REVEAL_DIFF_FLAG>,
+  invocation: Invocation<typeof REVEAL_FLAG>,
   client: Client,
   policies: readonly ClusterPolicy[],
   { differences, leased }: Diff,

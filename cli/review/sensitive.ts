@@ -7,14 +7,7 @@ import { policiesOf } from './policies.ts';
 export const MASK = '(sensitive)';
 
 export const REVEAL_FLAG = {
-  reveal: { type: 'boolean', about: 'show the values that a policy marks as sensitive' },
-} satisfies Flags;
-
-export const REVEAL_DIFF_FLAG = {
-  reveal: {
-    type: 'boolean',
-    about: 'show the values that a policy marks as sensitive, or that look like secrets',
-  },
+  reveal: { type: 'boolean', about: 'show sensitive values, and in a diff those that look like secrets' },
 } satisfies Flags;
 
 /** Says whether these values of a key must be masked. */

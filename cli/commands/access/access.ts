@@ -110,7 +110,7 @@ export const role = commandGroup(
 permission. Each "role set" that gives permissions replaces all previous ones. A prefix such as /app also covers /app-admin/, so it
 needs --yes, unless it is a stored key and matches no longer name.
 
-The --max-… options set quotas for each user with the role, so that one application cannot starve the others. A quota stays
+The --max-… options set quotas for each user with the role. A quota stays
 until it is changed, or removed with "none". Setting only quotas leaves the permissions unchanged. PROTOCOL.md says how usage
 is counted.
 

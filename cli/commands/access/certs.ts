@@ -35,8 +35,7 @@ export const certs = defineCommand({
   about: 'creates and renews the TLS certificates of a cluster',
   usage: 'certs DIR --nodes n1=10.0.0.1:7001,… [--user NAME] [--days N]',
   details: `Creates a certificate authority (ca.crt, ca.key), and a certificate with its key for each node (n1.crt, n1.key) and for
-a first user (admin.crt, admin.key). Then prints the commands that start the nodes. Copy ca.crt and the two files of a node to
-its machine. Keep ca.key secret: anyone who has it can create certificates for nodes and users.
+a first user (admin.crt, admin.key). Then prints the commands that start the nodes. Keep ca.key secret: anyone who has it can create certificates for nodes and users.
 
 Run it again with the same DIR to renew certificates, or to add a node or a user. The same authority signs the new
 certificates. Running nodes load changed files by themselves.

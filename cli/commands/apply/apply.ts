@@ -51,8 +51,7 @@ removes the keys that a file lacks. Secrets are tokens from raftline secrets enc
 It writes nothing and exits with 2 if a file has a problem, and with 1 if it would undo a change that the files lack. Put
 that change into the file, or pass --overwrite. This check reads the git history, so a CI job must fetch it.
 
-Applying /app/ needs write permission for /app/ and for its record under /.raftline-apply/app/. A dry run needs read
-permission for both. Only a changed policy needs all permissions.
+docs/guides/security.md lists the permissions that it needs.
 
   raftline apply --check
   raftline apply --dry-run

@@ -39,7 +39,7 @@ If FILE is a backup of another cluster, from which this one was not restored or 
 beside it, with the cluster's origin in its name, and the exit status is 1.
 
 --check verifies every record without contacting a node. If the file is corrupt, the error gives the position, and the exit
-status is 2. The check loads the data, and needs about as much memory as the store does in a node.
+status is 2. The check needs about as much memory as a node.
 
   raftline backup "backup-$(date +%F).ndjson.gz"
   raftline backup - | ssh archive 'cat > backup.ndjson'`,

@@ -29,8 +29,8 @@ export const restore = defineCommand({
   name: 'restore',
   about: 'creates the data directory of a new cluster from a backup',
   usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=… [--above-rev REV]',
-  details: `Run this for each member of the new cluster, with the same file, the same options apart from --id, and a new directory. Then start the
-nodes as usual. The new cluster has the keys and leases of the backup but a new id, so nodes of the old cluster cannot connect to
+  details: `Run this for each member, with the same file and options, apart from --id. A backup may have retired passwords, so first read
+docs/guides/backup-and-restore.md. The new cluster has the keys and leases of the backup but a new id, so nodes of the old cluster cannot connect to
 it by mistake. The whole file is verified before anything is written. It may be gzip-compressed; - reads standard input.
 
 Revisions keep increasing, and so do fencing tokens. Watches restart from the current keys. "Cluster identity" in PROTOCOL.md

@@ -6,7 +6,7 @@ import { errorPrefixOf, reportError } from '../../program/error-report.ts';
 import { printError, quoteIfNeeded } from '../../program/output.ts';
 import { printDiff } from '../../review/diff-output.ts';
 import { readingPoliciesOf } from '../../review/policies.ts';
-import { REVEAL_DIFF_FLAG } from '../../review/sensitive.ts';
+import { REVEAL_FLAG } from '../../review/sensitive.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
 
 /** diff(1) reserves 1 for "different", so every error needs another status. */
@@ -14,7 +14,7 @@ const EXIT_TROUBLE = 2;
 
 const DIFF_FLAGS = {
   ...PAST_FLAGS,
-  ...REVEAL_DIFF_FLAG,
+  ...REVEAL_FLAG,
   json: { type: 'boolean', about: 'print a JSON object for each difference' },
   quiet: { type: 'boolean', about: 'print no differences, and only set the exit status' },
 } satisfies Flags;

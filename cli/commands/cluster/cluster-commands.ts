@@ -22,12 +22,8 @@ export const init = clientCommand({
   details: `The nodes must be running and empty. Send this to any one of them. If a node does not respond or belongs to another cluster,
 nothing is changed.
 
-Nodes that are started with --nodes need no init: they bootstrap once all of them have confirmed that they are empty. If one of
-them will never start, or all of them have lost their data, force the bootstrap with the same list:
-
-  raftline init --address 127.0.0.1:8001 --nodes a=127.0.0.1:8001,b=127.0.0.1:8002 --force
-
-A node that is down at that point keeps its data, but does not belong to the new cluster. Use --force only if no node has data
+Nodes that are started with --nodes need init --force only if one of them will never start, or all have lost their data. A node
+that is down at that point keeps its data, but does not belong to the new cluster. Use --force only if no node has data
 that you want to keep.`,
   flags: {
     nodes: { type: 'string', value: 'n1=…,n2=…', about: 'all nodes of the cluster' },
@@ -46,8 +42,7 @@ export const snapshot = clientCommand({
   name: 'snapshot',
   about: 'takes a snapshot on one node and compacts its log',
   usage: 'snapshot',
-  details: `The node writes a snapshot of its state and discards the log entries that it covers. Nodes do this automatically as the log
-grows. A large store may need a longer timeout:
+  details: `The node writes a snapshot of its state and discards the log entries that it covers. Nodes do this automatically as the log grows. A large store may need a longer timeout:
 
   raftline snapshot --address 10.0.0.1:7001 --timeout 60000`,
   async perform(invocation, context) {

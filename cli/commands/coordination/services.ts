@@ -85,8 +85,7 @@ times in a row. A failure is reported with the last line of its output. Until th
 and doubles, up to --every. A check times out after 10 s, or after --every if that is longer. A check that cannot start, for
 lack of descriptors, processes or memory, has neither failed nor passed.
 
-The instance stays registered through an outage of the cluster. If it expires or is denied later, raftline keeps trying to register
-it again. If another process registers the same id, it replaces this instance; this process reports that, and registers again when
+If the instance expires or is denied later, raftline keeps trying to register it again. If another process registers the same id, it replaces this instance; this process reports that, and registers again when
 the other one is gone. A denial or an exceeded quota at the first registration ends raftline with status 4.
 
   raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}'

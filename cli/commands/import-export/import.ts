@@ -26,7 +26,7 @@ import { formatMembers } from '../../review/diff-output.ts';
 import { describeOutlines, unchanged } from '../../review/outline-diff.ts';
 import { policiesOf, toClusterPolicies } from '../../review/policies.ts';
 import { writingRulesOf } from '../../review/schemas.ts';
-import { diffMaskingOf, MASK, type Masking, REVEAL_DIFF_FLAG } from '../../review/sensitive.ts';
+import { diffMaskingOf, MASK, type Masking, REVEAL_FLAG } from '../../review/sensitive.ts';
 import { findViolations, rejectViolations } from '../../review/violations.ts';
 import { FORMATS, type Format } from './input-layout.ts';
 import { type KeySource, openSource } from './key-sources.ts';
@@ -68,7 +68,7 @@ const IMPORT_FLAGS = {
     about: 'print what would change and the id of that diff, and write nothing',
   },
   'diff-id': { type: 'string', value: 'ID', about: 'import only if the diff has this id from --dry-run' },
-  ...REVEAL_DIFF_FLAG,
+  ...REVEAL_FLAG,
   identity: {
     type: 'strings',
     value: 'FILE',

@@ -95,7 +95,7 @@ until one registers, so a service that was really stopped stays listed. With --c
 A binary value is rendered as its data URL, with a warning, or with --bytes as its bytes. For a file with nothing else, write the
 template {{ "/app/keystore" | key -}}, whose dash drops the newline after it.
 
-If a key or a layer is missing, or all layers are empty, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged, and a message is printed.
+If a key or a layer is missing, or all layers are empty, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged.
 
 --cache-file works as for raftline env. It keeps the keys of the last rendering that passed --check.
 
