@@ -45,8 +45,8 @@ export const apply = clientCommand({
   details: `raftline.yaml names a file for each layer, as docs/reference/apply.md describes. Without a PREFIX, all layers are
 applied.
 
-The command shows the members that differ, asks for confirmation at a terminal, and commits all data in one revision. It
-removes the keys that a file lacks. Secrets are tokens from raftline secrets encrypt, so apply needs no secret key.
+The command shows the members that differ, asks for confirmation at a terminal, and commits all data in one revision. It removes
+the keys that a file lacks, and needs no secret key.
 
 It writes nothing and exits with 2 if a file has a problem, and with 1 if it would undo a change that the files lack. Put
 that change into the file, or pass --overwrite. This check reads the git history, so a CI job must fetch it.

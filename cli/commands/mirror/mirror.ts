@@ -77,8 +77,7 @@ A key that gets a lease is removed from the copy.
 Policies are not copied either. A warning says which of their settings the target lacks.
 
 Treat the copy as read-only: the mirror does not detect other writes to it. The position is stored under /mirrors/ in the target
-cluster. Of several mirrors of one copy, the active one resigns when it has
-been unable to read a cluster for 5 s.
+cluster.
 
 --address, --user and --tls-… apply to the source cluster; the --to… options apply to the target.
 

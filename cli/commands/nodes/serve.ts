@@ -54,9 +54,8 @@ Ctrl-C shuts it down gracefully, after pending requests; a second signal exits a
 closed. Stages before ${FIRST_STAGE_WITH_DATA} keep no data on disk. From stage ${OPS.init.stage} on, an empty node without --nodes
 waits for raftline init, or to be added to a cluster.
 
-With --join, the node joins a running cluster as a learner, and becomes a voter once it has caught up. With --discovery, the nodes
-of a new cluster find each other through another cluster: the first --size nodes become voters, and later ones learners. After
-a restart, the node resumes from its data directory. If it is a learner then, --join promotes it: omit --join to keep a learner.
+With --discovery, the first --size nodes become voters, and later ones learners. After a restart, the node resumes from its data
+directory. With --join, a learner becomes a voter once it has caught up, so omit --join to keep a learner.
 
 A node listens on a non-loopback address only if peers are authenticated, by certificates (see raftline certs) or by a shared
 secret. --insecure disables this check.

@@ -96,7 +96,7 @@ given. A list replaces the stored one, and the word none removes a setting. With
 require all permissions. docs/reference/schemas.md and PROTOCOL.md have the rules for schemas, kept versions and nested
 policies.
 
-Kept versions count toward memory and quotas even after their key is removed. "policy purge" discards them for a key and all
+"policy purge" discards the kept versions for a key and all
 keys under it. Lowering or removing --keep-versions discards the excess at once. None of this erases a value from the recent
 history, or from backups.
 
@@ -105,7 +105,7 @@ status is still 0.
 
 --sensitive only masks values on display, and is not encryption. Globs also match the members of a JSON object or list, and
 then mask the whole value: */password masks the key db while it holds {"password":"x"}. --encrypt takes the same globs, and
-needs a --recipient. Clients then encrypt these keys and members before they send them. docs/reference/documents.md says which globs need --yes.
+needs a --recipient. docs/reference/documents.md says which globs need --yes.
 
   raftline policy set /production/ --keep-versions 50 --schema schema.json
   raftline policy set /canary/ --schema schema.json --partial
