@@ -1,6 +1,6 @@
 import type { LogView, ProgressView } from '../../../server/replica/view.ts';
 import { termAt } from '../../cluster/view-changes.ts';
-import type { Scene, SceneEvent, SceneNode } from '../sandbox/scene.ts';
+import { explainUnknownKeys, type Scene, type SceneEvent, type SceneNode } from '../sandbox/scene.ts';
 import { button, elementById, html, setAttributes, setText, termClass } from './dom.ts';
 
 /** The width of an entry and of a node's name in the logs, in pixels. */
@@ -190,10 +190,10 @@ export class KeysPane {
     const stores = nodes.map(({ view }) => new Map(view?.keys ?? []));
     const keys = [...new Set(stores.flatMap(store => [...store.keys()]))].sort();
     const size = Math.max(0, ...nodes.map(({ view }) => view?.size ?? 0));
-    const isDown = nodes.every(({ view }) => view === undefined);
+    const unknownKeysReason = explainUnknownKeys(scene);
     setText(elementById('keys-count'), size > 1 ? `${size} keys` : '');
-    setText(this.#emptyText, isDown ? 'No node runs, so nobody can read a key.' : 'No keys yet.');
-    this.#promptHint.hidden = isDown;
+    setText(this.#emptyText, unknownKeysReason ?? 'No keys yet.');
+    this.#promptHint.hidden = unknownKeysReason !== undefined;
     this.#emptyNotice.hidden = keys.length > 0;
     this.#table.hidden = keys.length === 0;
     this.#truncationNotice.hidden = size <= keys.length;

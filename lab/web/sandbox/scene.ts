@@ -264,6 +264,15 @@ export function suggestExperiment({ stage }: Scene): string {
     : 'Kill the leader, and see which node follows.';
 }
 
+/** Says why the page knows no node's keys, if it does not. The real server of stages 0 and 1 sends no reports. */
+export function explainUnknownKeys(scene: Scene): string | undefined {
+  const nodes = [...scene.nodes.values()];
+  if (nodes.some(({ view }) => view !== undefined)) return undefined;
+  return nodes.some(({ process }) => process === 'running')
+    ? 'No node reports its keys. To read one, type: get /app/db'
+    : 'No node runs, so nobody can read a key.';
+}
+
 /** Describes which node leads. Two nodes may both consider themselves leader, but never in the same term. */
 export function describeLeadership({ noReportsReason, stage, leaders, isSingleServer }: Scene): string {
   if (noReportsReason !== undefined) return noReportsReason;

@@ -1,7 +1,12 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect } from 'chai';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
-import { describeLeadership, suggestExperiment } from '../../../lab/web/sandbox/scene.ts';
+import {
+  describeLeadership,
+  explainUnknownKeys,
+  Scene,
+  suggestExperiment,
+} from '../../../lab/web/sandbox/scene.ts';
 import { PacedClock } from '../../../server/ports/paced-clock.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
 import { long, slow } from '../../shared/long.ts';
@@ -288,5 +293,26 @@ describe('slow motion', () => {
     expect(intervals).to.deep.equal([50, 500, 200, 50]);
     expect(stopped).to.deep.equal([50, 500, 50]);
     expect(clock.now()).to.equal(7);
+  });
+});
+
+describe('the pane of the keys', () => {
+  it('says that no node runs only if none does, although the server of stage 0 reports nothing', () => {
+    const scene = new Scene(0, 50);
+    scene.updateNode('n1', 'running', undefined);
+    expect(explainUnknownKeys(scene)).to.match(/^No node reports its keys/);
+    scene.updateNode('n1', 'killed', undefined);
+    expect(explainUnknownKeys(scene)).to.match(/^No node runs/);
+    const view = {
+      role: 'leader',
+      term: 0,
+      votedFor: null,
+      leader: 'n1',
+      rev: 0,
+      size: 0,
+      keys: [],
+    } as const;
+    scene.updateNode('n1', 'running', view);
+    expect(explainUnknownKeys(scene)).to.equal(undefined);
   });
 });
