@@ -204,7 +204,7 @@ async function exportAll(
   const progress = new ProgressReporter(invocation.flags.progress);
   const leasedCount = await (to === undefined
     ? printLines(invocation, read, progress)
-    : writeFiles(to, invocation, read, progress, decryptedKeys, await readPolicies()));
+    : writeFiles(to, invocation, read, progress, decryptedKeys, readPolicies));
   if (to === undefined) warnOfOutput(decryptedKeys);
   if (leasedCount > 0 && !invocation.flags.quiet)
     printError(
@@ -341,17 +341,14 @@ async function writeFiles(
   read: EntryReader,
   progress: ProgressReporter,
   decryptedKeys: readonly string[],
-  policies: readonly ClusterPolicy[],
+  readPolicies: PolicyReader,
 ): Promise<number> {
   const [prefixArg] = invocation.args;
   const prefix = directoryPrefix(prefixArg ?? '/');
   const { bytes, prune, quiet } = invocation.flags;
   const values = new Map<string, string | Buffer>();
-  const secretPaths = new Set<string>();
+  const files: { key: string; path: string; value: string }[] = [];
   const findings: Finding[] = [];
-  // A pattern of `encrypt` does not make a file private while its value is ciphertext.
-  const isSensitive = maskingOf(policies);
-  const isSensitiveDespiteEncryption = documentMaskingOf(policies, false, true);
   let leasedCount = 0;
   // Without a prefix all keys are exported, including those that do not begin with a slash.
   for await (const entry of read(prefixArg === undefined ? '' : prefix)) {
@@ -361,12 +358,22 @@ async function writeFiles(
     }
     const [key, path, value] = [entry.key, pathOf(entry, prefix), entry.value ?? ''];
     values.set(path, bytes ? Buffer.from(decodeBinaryValue(value)) : value);
-    const isSecret = mayHoldCiphertext(value) ? isSensitiveDespiteEncryption : isSensitive;
-    if (decryptedKeys.at(-1) === key || isSecret(key, value)) secretPaths.add(path);
+    files.push({ key, path, value });
     findings.push(...findingsOfKey(key, value));
     progress.update(() => `${formatCount(values.size, 'key')} read`);
   }
   progress.end();
+  // Policies that are older than the keys could lack the pattern of a new secret.
+  const policies = await readPolicies();
+  // A pattern of `encrypt` does not make a file private while its value is ciphertext.
+  const isSensitive = maskingOf(policies);
+  const isSensitiveDespiteEncryption = documentMaskingOf(policies, false, true);
+  const decrypted = new Set(decryptedKeys);
+  const secretPaths = new Set<string>();
+  for (const { key, path, value } of files) {
+    const isSecret = mayHoldCiphertext(value) ? isSensitiveDespiteEncryption : isSensitive;
+    if (decrypted.has(key) || isSecret(key, value)) secretPaths.add(path);
+  }
   const counts = writeKeyDirectory(directory, values, { prefix, prune: prune === true, secretPaths });
   findingPrinter('export')(findings);
   const parts = [`${formatCount(counts.written, 'file')} written`];
