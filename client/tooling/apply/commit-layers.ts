@@ -118,11 +118,14 @@ async function setPolicies(
 ): Promise<void> {
   // A request for a policy takes no condition. This at least stops a run that was paused for longer than its lease.
   await client.renew(lease.id);
+  const context = contextOfClient(client);
+  // The leader commits one change of a policy at a time, so a request may wait for all the others.
+  const options = { signal: lease.lost, timeout: context.timeout * plans.length };
   const results = await Promise.allSettled(
     plans.map(async ({ layer: { prefix, policy, removal } }) => {
       const settings = Object.fromEntries(MANAGED_SETTINGS.map(name => [name, policy[name] ?? null]));
-      if (removal) await client.removePolicy(prefix, { signal: lease.lost });
-      else await sendPolicy(contextOfClient(client), prefix, settings, { signal: lease.lost });
+      if (removal) await client.removePolicy(prefix, options);
+      else await sendPolicy(context, prefix, settings, options);
       onPolicySet(prefix);
     }),
   );
