@@ -51,6 +51,15 @@ describe(
       expect({ seen, warnings }).to.deep.equal({ seen: ['canary 3'], warnings: [] });
     });
 
+    it('warn if a layer loses its last value, unless it has a base', async () => {
+      await write({ '/shop/canary/size': '5', '/shop/common/.raftline-outline': '{}' });
+      const { seen } = await load(CANARY);
+      await write({ '/shop/canary/size': null });
+      expect({ seen, warnings }).to.deep.equal({ seen: ['prod 1'], warnings: [] });
+      await write({ '/shop/common/host': null, '/shop/common/size': null });
+      expect(warnings.join()).to.include('all keys under "/shop/common/" were removed');
+    });
+
     slow.it(
       'take a new base together with the values of its revision, and stop watching the old one',
       async () => {
