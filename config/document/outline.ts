@@ -180,13 +180,18 @@ export function overrideOrder(lower: readonly string[], upper: readonly string[]
 /** A lookup that reads and parses each outline once. */
 export function outlinesIn(textOf: (key: string) => string | null | undefined): OutlineLookup {
   const parsed = new Map<string, Outline | undefined>();
+  // A large document has many objects of one kind, and their outlines are equal.
+  const byText = new Map<string, Outline | undefined>();
   return directory => {
     const known = parsed.get(directory);
     if (known !== undefined || parsed.has(directory)) return known;
     const text = textOf(outlineKeyOf(directory));
     // A directory without an outline gets no entry, since a large prefix has very many of those.
-    if (typeof text === 'string') parsed.set(directory, parseOutline(text));
-    return parsed.get(directory);
+    if (typeof text !== 'string') return undefined;
+    const outline = byText.get(text) ?? parseOutline(text);
+    byText.set(text, outline);
+    parsed.set(directory, outline);
+    return outline;
   };
 }
 

@@ -154,7 +154,10 @@ export class Reading {
     return new Map(Array.from(this.#hidersIn(layerIndex), ([key, hider]) => [key, hider.key]));
   }
 
-  /** A key that a value of its own layer hides, and whose place no later layer takes. */
+  /**
+   * A key that a value of its own layer hides, and whose place no later layer takes. Called before `document`, it shares
+   * the scan of the layers with that.
+   */
   findLostKey(): { key: string; hiddenBy: string } | undefined {
     for (const layer of this.#layers.filter(({ hasKeyBelowValue }) => hasKeyBelowValue)) {
       const laterLayers = this.#layers.slice(layer.index + 1);

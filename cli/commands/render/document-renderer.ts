@@ -151,6 +151,7 @@ function prepareFile(
   { format, isQuiet }: DocumentOptions,
 ): PreparedFile {
   const { reading, findings: listFindings } = readAs(format, layers);
+  const lost = format === 'properties' ? undefined : reading.findLostKey();
   const members = allMembers(reading.document());
   const binaryValues = isQuiet ? [] : findBinaryValues(members);
   const sensitiveKey = findSensitiveKey(members, layers, notes);
@@ -163,7 +164,6 @@ function prepareFile(
       print: () => printProperties(documents),
     };
   }
-  const lost = reading.findLostKey();
   if (lost !== undefined)
     throw new DocumentError(
       `has a value, so ${format.toUpperCase()} has no place for ${quoteIfNeeded(lost.key)}; remove one of them, or render properties`,

@@ -132,9 +132,13 @@ export class TypedLayer {
 
   /** The keys of the values below a key. This scans the layer. */
   keysBelow(key: string): string[] {
+    return this.#nodesBelow(key).flatMap(node => (node.text === undefined ? [] : node.key));
+  }
+
+  #nodesBelow(key: string): DocumentNode[] {
     const nodes = [...(this.subtreeAt(key).members?.values() ?? [])];
     for (const { members } of nodes) for (const member of members?.values() ?? []) nodes.push(member);
-    return nodes.flatMap(node => (node.text === undefined ? [] : node.key));
+    return nodes;
   }
 
   /**
@@ -170,9 +174,10 @@ export class TypedLayer {
     return this.#hasKeysBelow(ownKey) || nodes.some(node => node.text !== undefined || node.isKeylessNull);
   }
 
-  /** Whether some key of this layer lies below another. */
+  /** Whether some member of this layer has both a value and members. This scans the layer. */
   get hasKeyBelowValue(): boolean {
-    return [...this.#allDirectories].some(directory => this.#textOf(rootKeyOf(directory)) !== undefined);
+    const nodes = this.#nodesBelow(rootKeyOf(this.prefix));
+    return nodes.some(({ text, members }) => text !== undefined && members !== undefined);
   }
 
   /** Whether this layer or a lower one has an outline for a directory. */
