@@ -212,7 +212,7 @@ async function watchKeys(
     if (update.type === 'reset') {
       const keys = formatCount(update.entries.length, 'key');
       printError(
-        `watch ${quoteIfNeeded(prefix)}: history before revision ${update.rev} has been compacted; ${keys} now`,
+        `watch ${quoteIfNeeded(prefix)}: the changes up to revision ${update.rev} cannot be replayed; ${keys} now`,
       );
     }
   }
