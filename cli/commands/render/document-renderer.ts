@@ -2,7 +2,7 @@
 import { hasCode } from '../../../client/errors.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
-import { baseKeyOf } from '../../../config/document/base.ts';
+import { baseKeyOf, parseBase } from '../../../config/document/base.ts';
 import { isNamedSecret } from '../../../config/document/sensitive.ts';
 import { ANY_SHAPE, type Shape } from '../../../config/document/shape.ts';
 import { type ConfigNode, DocumentError, Literal, unlessTooComplex } from '../../../config/document/tree.ts';
@@ -66,7 +66,7 @@ export class DocumentRenderer implements Renderer {
         .map(({ prefix, entries }) => ({ prefix, entries: new Map(entries) }));
     });
     const { decryptedKeys } = this.#view;
-    if (layers.every(isEmpty))
+    if (layers.every(isEmpty) && !isOverlay(layers))
       throw new EmptyLayersError(
         `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`,
       );
@@ -121,6 +121,14 @@ function isEmpty({ prefix, entries }: Layer): boolean {
   const [first, second] = [...entries.values()].filter(({ key }) => key !== baseKeyOf(prefix));
   return (
     first === undefined || (second === undefined && first.value === '{}' && isOutline(first.key, first.value))
+  );
+}
+
+/** The application has the base of an overlay from elsewhere, so an empty overlay only ends its overrides. */
+function isOverlay([lowest]: readonly Layer[]): boolean {
+  return (
+    lowest !== undefined &&
+    parseBase(lowest.prefix, lowest.entries.get(baseKeyOf(lowest.prefix))?.value) !== undefined
   );
 }
 

@@ -53,11 +53,23 @@ slow.describe(
       }
     });
 
-    it('only: reads a layer alone, and an empty one is no document', async () => {
+    it('only: reads a layer alone, which may be empty while it has a base', async () => {
       expect(await cluster.run('env', 'only:/shop/production')).to.include({ out: 'DB=production\n' });
       const render = (layer: string) => cluster.run('render', `only:${layer}`, '--format=yaml');
       expect(await render('/shop/production/')).to.include({ status: 0, out: 'db: production\n' });
+      expect(await render('/shop/canary/')).to.include({ status: 0, out: '{}\n' });
+      await cluster.client().request('remove', { prefix: '/shop/canary/' });
       expect(await render('/shop/canary/')).to.include({ status: 1, out: '' });
+    });
+
+    it('render has no document for an empty layer over empty bases', async () => {
+      for (const file of ['common.yaml', 'production.yaml']) cluster.write(file, '{}');
+      const applied = await cluster.run('apply', '--file', cluster.path('raftline.yaml'), '--yes');
+      expect(applied.status, applied.err).to.equal(0);
+      expect(await cluster.run('render', '/shop/canary/', '--format=yaml')).to.include({
+        status: 1,
+        out: '',
+      });
     });
 
     it('an override does not move a rule past one that only its base has', async () => {
