@@ -1,5 +1,6 @@
 /* Chooses the documents that Spring Boot uses when it is started with `--spring.profiles.active=PROFILES`. */
 import { type ConfigNode, Literal } from '../../config/document/tree.ts';
+import { namesOfPath } from '../../config/engine/properties.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { holds, isCondition, profilesIn } from './spring-conditions.ts';
 import type { SpringDocument, SpringProperty } from './spring-document.ts';
@@ -9,6 +10,7 @@ import { formatTruncatedList, rejectLine, SettingsError } from './tree.ts';
 const ON_PROFILE = /^spring\.(?:config\.activate\.on[-_]?profile|profiles)(?:\[\d+\])?$/i;
 const INCLUDE = /^spring\.profiles\.include(?:\[\d+\])?$/i;
 const GROUP = /^spring\.profiles\.group(?:\.(.+?)|\[(.+?)\])(?:\[\d+\])?$/i;
+const ACTIVE = /^spring\.profiles\.active(?:\[\d+\])?$/i;
 /** These apply only to an application that is started without a profile. */
 const FALLBACK = /^spring\.profiles\.(?:active|default)(?:\[\d+\])?$/i;
 /** Spring fills in `${name}` at the start, and Maven `@name@` in the build. */
@@ -33,8 +35,19 @@ export function selectByProfiles(
   checkKnown(documents, profiles);
   return selected.map(({ line, properties }) => ({
     line,
-    properties: properties.filter(property => !isCondition(property)),
+    properties: properties
+      .filter(property => !isCondition(property))
+      .map(property => (ACTIVE.test(property.name) ? activating(property, profiles) : property)),
   }));
+}
+
+/** The file's own choice, usually `dev`, would turn on the development beans in production. */
+function activating({ steps }: SpringProperty, profiles: readonly string[]): SpringProperty {
+  return {
+    ...namesOfPath(['spring', 'profiles', 'active']),
+    steps: steps.map(({ parent, name }) => ({ parent, name: name.replace(/\[\d+\]$/, '') })),
+    value: profiles.join(','),
+  };
 }
 
 /** Adds the profiles of `spring.profiles.include`, and the members of each group. */

@@ -78,6 +78,18 @@ describe('the documents of Spring profiles', () => {
       expect(await read(documents, profile)).not.to.have.property('debug');
   });
 
+  it('the given names replace spring.profiles.active of the file', async () => {
+    expect({
+      nested: await read(['spring: {profiles: {active: [dev]}}'], 'prod,eu'),
+      dotted: await read(['spring.profiles.active: "@env@"'], 'prod'),
+      items: await read(['spring.profiles.active[0]=a\nspring.profiles.active[1]=b'], 'prod', 'properties'),
+    }).to.deep.equal({
+      nested: { spring: { profiles: { active: 'prod,eu' } } },
+      dotted: { 'spring.profiles.active': 'prod' },
+      items: { 'spring/profiles/active': 'prod' },
+    });
+  });
+
   describe('a later document', () => {
     const CASES: [rule: string, format: string, documents: string[], result: object][] = [
       ['replaces a list', 'yaml', ['a: [1, 2]', 'a: [3]'], { a: [3] }],
