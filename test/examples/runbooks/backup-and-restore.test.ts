@@ -72,7 +72,8 @@ long.describe(
         const spare = site.machine(4);
         await spare.run(steps.next());
         await spare.start(steps.next());
-        for (let step = 0; step < 3; step++) await spare.run(steps.next());
+        spare.env.RAFTLINE_TLS_CA = 'ca.crt';
+        for (let step = 0; step < 4; step++) await spare.run(steps.next());
         await spare.stop();
       });
       await restoreCluster('updated.ndjson.gz');

@@ -110,7 +110,7 @@ export class Machine {
     return out;
   }
 
-  /** Runs the commands of a line until one fails. It knows `;`, `&&`, `|`, `<`, `cd` and `export`. */
+  /** Runs the commands of a line until one fails. It knows `;`, `&&`, `|`, `<`, `cd`, `export` and `unset`. */
   async attempt(line: string, input = ''): Promise<RunResult> {
     const directory = process.cwd();
     let result: RunResult = { status: 0, out: '', err: '' };
@@ -134,6 +134,8 @@ export class Machine {
     const [, variable, value = ''] = /^(?:export )?([A-Z_]+)=(\S+)$/.exec(command) ?? [];
     const [words = '', inputFile] = this.#localise(command).split(' < ');
     if (variable !== undefined) this.env[variable] = value;
+    else if (command.startsWith('unset '))
+      for (const name of words.split(' ').slice(1)) delete this.env[name];
     else if (command.startsWith('cd ')) process.chdir(words.slice('cd '.length));
     else if (command.startsWith('raftline ')) {
       const program = new InProcessProgram(
