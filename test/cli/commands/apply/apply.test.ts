@@ -59,7 +59,9 @@ describe(
 ~ (the order of members)
 4 members of 1 layer changed in revision ${await revision()}
 `);
-      expect(JSON.stringify(await render('/canary/'))).to.equal('{"z":"1","a":null,"password":"hunter2"}');
+      expect(JSON.stringify(await render('only:/canary/'))).to.equal(
+        '{"z":"1","a":null,"password":"hunter2"}',
+      );
     });
 
     long.it('gives readers the password 1234 as a string, in a key and in a list', async () => {
@@ -69,7 +71,7 @@ describe(
       ];
       repo.write({ 'canary.yaml': `password: ${inKey}\nusers: [{name: a, password: ${inList}}]` });
       await repo.apply();
-      expect(await render('/canary/')).to.deep.equal({
+      expect(await render('only:/canary/')).to.deep.equal({
         password: '1234',
         users: [{ name: 'a', password: '1234' }],
       });
@@ -81,7 +83,7 @@ describe(
         repo.replace('raftline.yaml', previous, name);
         repo.write({ [name]: textWith(await repo.token(name)) });
         await repo.apply();
-        expect(await render('/canary/')).to.deep.equal({ size: 7, password: name });
+        expect(await render('only:/canary/')).to.deep.equal({ size: 7, password: name });
         previous = name;
       }
     });
@@ -336,7 +338,7 @@ describe(
             repo.write({ 'canary.yaml': text });
             await repo.apply();
           }
-          expect(await render('/canary/')).to.deep.equal({ a: 1, b: { c: 2 } });
+          expect(await render('only:/canary/')).to.deep.equal({ a: 1, b: { c: 2 } });
         });
 
       for (const [subject, prefix, text] of [
@@ -351,11 +353,11 @@ describe(
           const rev = await revision();
           repo.write({ 'canary.yaml': text });
           await repo.apply();
-          const applied = JSON.stringify(await render('/canary/'));
+          const applied = JSON.stringify(await render('only:/canary/'));
           await cluster.run('rollback', prefix, `--rev=${rev}`, '--yes');
           await expectStop(1, 'add --overwrite', '--dry-run');
           await repo.overwrite();
-          expect(JSON.stringify(await render('/canary/'))).to.equal(applied);
+          expect(JSON.stringify(await render('only:/canary/'))).to.equal(applied);
         });
 
       long.it('keeps the change with --yes, and names it with --overwrite, also in a dry run', async () => {
@@ -369,7 +371,7 @@ describe(
           .to.include(change)
           .and.include('"leak"')
           .and.not.include('encrypted:');
-        expect(await render('/canary/')).to.deep.equal({ password: 'leaked' });
+        expect(await render('only:/canary/')).to.deep.equal({ password: 'leaked' });
       });
 
       long.it('overwrites a change that the history no longer has', async () => {
@@ -414,7 +416,7 @@ describe(
         const [token] = /encrypted:\S+/.exec(await expectStop(1, '/canary/password was set')) ?? [];
         repo.write({ 'canary.yaml': `password: ${token}` });
         await repo.apply();
-        expect(await render('/canary/')).to.deep.equal({ password: 'hunter2' });
+        expect(await render('only:/canary/')).to.deep.equal({ password: 'hunter2' });
       });
 
       long.it(
@@ -532,7 +534,7 @@ describe(
           status: 0,
           err: 'raftline: apply: waiting for another run of apply\n',
         });
-        expect(await render('/canary/')).to.deep.equal({ password: 'hunter2' });
+        expect(await render('only:/canary/')).to.deep.equal({ password: 'hunter2' });
       });
     });
   }),

@@ -9,7 +9,8 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     const repo = new Repository(cluster);
-    const rendered = async () => JSON.parse((await cluster.run('render', '/canary/', '--format=json')).out);
+    const rendered = async () =>
+      JSON.parse((await cluster.run('render', 'only:/canary/', '--format=json')).out);
 
     slow.it(
       'stop apply at no and 0644, with each line and both spellings unless the value is sensitive',
@@ -55,7 +56,7 @@ describe(
       for (const text of ['"404": "1,000"\n', '404: 1,000\n', '"404": 1,000\n']) {
         repo.write({ 'canary.yaml': text });
         await repo.apply();
-        expect((await cluster.run('render', '/canary/', '--format=yaml')).out).to.equal(text);
+        expect((await cluster.run('render', 'only:/canary/', '--format=yaml')).out).to.equal(text);
       }
     });
 
