@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
-import { baseKeyOf, parseBase } from '../../config/document/base.ts';
 import { parentsOf } from '../../config/document/paths.ts';
 import { trimName } from '../../config/document/shape.ts';
 import { type Finding, ReportedFindings } from '../../config/engine/findings.ts';
 import {
+  hasBase,
   isOutline,
   type Layer,
   mayAffectAnyMember,
@@ -167,6 +167,7 @@ export function settings<Values extends object>(
     const isOptional = (prefix: string) =>
       named.prefixes.includes(prefix) && !named.required.includes(prefix);
     return layers.flatMap(layer => {
+      // A layer with a base may override nothing, like a canary between experiments.
       if (isOptional(layer.prefix) || hasBase(layer)) return [];
       const affected = readersOf(removedKeys, [layer]);
       return names.some(name => affected.has(name)) && !hasLastingKey(layer.entries.values())
@@ -256,11 +257,6 @@ export function settings<Values extends object>(
 
 function problemsOf(readers: ReadonlyMap<string, SettingReader>): SettingProblem[] {
   return [...readers.values()].flatMap(({ problems }) => problems);
-}
-
-/** Such a layer may override nothing, like a canary between experiments. */
-function hasBase({ prefix, entries }: Layer): boolean {
-  return parseBase(prefix, entries.get(baseKeyOf(prefix))?.value) !== undefined;
 }
 
 /** Keys with a lease come and go, and `apply --prune` leaves them behind. */

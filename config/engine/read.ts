@@ -9,6 +9,7 @@
  * Nothing here decrypts. A member lists the ciphertexts that it holds, so a reader knows which ones it needs.
  */
 import { markBareName, needsMark } from '../document/bare-marks.ts';
+import { baseKeyOf, parseBase } from '../document/base.ts';
 import { directoryOutlinedBy, isOutline } from '../document/outline.ts';
 import { type ConfigMap, type ConfigNode, type JsonParser, parsePlainJson } from '../document/tree.ts';
 import { findHiders, type Hider } from './reading/hidden-keys.ts';
@@ -60,6 +61,10 @@ export function layerOf(prefix: string, entries: Iterable<LayerEntry>, shape?: L
   const byKey = new Map<string, LayerEntry>();
   for (const entry of entries) byKey.set(entry.key, entry);
   return { prefix, entries: byKey, shape };
+}
+
+export function hasBase({ prefix, entries }: Layer): boolean {
+  return parseBase(prefix, entries.get(baseKeyOf(prefix))?.value) !== undefined;
 }
 
 /** Whether a change at this path can affect a member with another name: it is an outline, or its name is escaped. */

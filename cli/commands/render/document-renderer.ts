@@ -2,7 +2,7 @@
 import { hasCode } from '../../../client/errors.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
-import { baseKeyOf, parseBase } from '../../../config/document/base.ts';
+import { baseKeyOf } from '../../../config/document/base.ts';
 import { isNamedSecret } from '../../../config/document/sensitive.ts';
 import { ANY_SHAPE, type Shape } from '../../../config/document/shape.ts';
 import { type ConfigNode, DocumentError, Literal, unlessTooComplex } from '../../../config/document/tree.ts';
@@ -10,6 +10,7 @@ import type { Finding } from '../../../config/engine/findings.ts';
 import { readProperties, withoutReplacedItems } from '../../../config/engine/properties.ts';
 import {
   allMembers,
+  hasBase,
   isOutline,
   type Layer,
   type Member,
@@ -66,7 +67,9 @@ export class DocumentRenderer implements Renderer {
         .map(({ prefix, entries }) => ({ prefix, entries: new Map(entries) }));
     });
     const { decryptedKeys } = this.#view;
-    if (layers.every(isEmpty) && !isOverlay(layers))
+    // The application has the base of an overlay from elsewhere, so an empty overlay only ends its overrides.
+    const isOverlay = layers.slice(0, 1).some(hasBase);
+    if (layers.every(isEmpty) && !isOverlay)
       throw new EmptyLayersError(
         `no key has ${layers.length === 1 ? 'this prefix' : 'any of these prefixes'}`,
       );
@@ -121,14 +124,6 @@ function isEmpty({ prefix, entries }: Layer): boolean {
   const [first, second] = [...entries.values()].filter(({ key }) => key !== baseKeyOf(prefix));
   return (
     first === undefined || (second === undefined && first.value === '{}' && isOutline(first.key, first.value))
-  );
-}
-
-/** The application has the base of an overlay from elsewhere, so an empty overlay only ends its overrides. */
-function isOverlay([lowest]: readonly Layer[]): boolean {
-  return (
-    lowest !== undefined &&
-    parseBase(lowest.prefix, lowest.entries.get(baseKeyOf(lowest.prefix))?.value) !== undefined
   );
 }
 
