@@ -63,6 +63,8 @@ long.describe(
       const result = outcomeOf(getAt(context, '/k', rev));
       await context.answer('get', { rev: 20, ...current });
       if (laterChanges) await context.answer('changes', laterChanges, { from: rev + 1 });
+      // Before it reports a compaction, the client asks whether there is older history.
+      if (context.ops.length > 0) await context.answer('changes', laterChanges, { from: 1 });
       return result;
     }
 
@@ -157,7 +159,9 @@ long.describe(
     it('a point in time must be retained, and must not be in the future', async () => {
       const resolve = async (when: number | Date, reply: object) => {
         const rev = outcomeOf(revisionAt(context, { prefix: '/' }, when, {}));
-        await context.answer('changes', { rev: 20, oldest: { rev: 6, time: 'then' }, ...reply });
+        const changes = { rev: 20, oldest: { rev: 6, time: 'then' }, ...reply };
+        await context.answer('changes', changes);
+        if (context.ops.length > 0) await context.answer('changes', changes, { from: 1 });
         return rev.value ?? rev.error?.message;
       };
       expect([await resolve(6, {}), await resolve(20, {})]).to.deep.equal([6, 20]);
