@@ -55,12 +55,14 @@ export class LockQueue {
     let leaving: QueueEntry | undefined;
     for (;;) {
       const probe = new ReadProbe(this.#context, this.#directory);
-      const join = async () => {
+      let enqueued: Enqueued | undefined;
+      try {
         const lease =
           leaving?.handOverLease() ?? (await Lease.grant(this.#context, ttl, signal && { signal }));
-        return this.#enqueue(lease, value, signal, leaving?.key);
-      };
-      const enqueued = await join().finally(() => probe.end());
+        enqueued = await this.#enqueue(lease, value, signal, leaving?.key);
+      } finally {
+        probe.end();
+      }
       leaving = undefined;
       if (enqueued === undefined) continue;
       this.#hasEnqueued = true;
