@@ -14,7 +14,9 @@ const SCRIPT = `
     try {
       console.log(String(vm.runInContext('expression.test(text)', context, { timeout })));
       break;
-    } catch {}
+    } catch (error) {
+      if (error.name === 'SyntaxError') throw error; // V8 cannot compile it
+    }
   }`;
 
 /** Matches in a child process, where V8 may abort without harm. */

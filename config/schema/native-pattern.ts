@@ -1,6 +1,6 @@
 /*
  * V8 compiles a regular expression during a match: for the first text, for the first two-byte text, and again once it is
- * hot. No timeout interrupts that, and V8 aborts if it runs out of stack. So every match checks the stack first.
+ * hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match checks both first.
  */
 import { codeBytes, hasRoom } from '../../src/ports/room.ts';
 import { IsolatedPattern } from './isolated-pattern.ts';
@@ -31,8 +31,8 @@ export class NativePattern {
   /** Throws a `TooExpensiveError`. */
   test(text: string, meter: Meter): boolean {
     this.#compilation ??= planCompilation(this.#source);
-    const { source, captureResets, stackBytes } = this.#compilation;
-    if (captureResets > MAX_CAPTURE_RESETS || !hasFreeStack(stackBytes)) {
+    const { source, captureResets, stackBytes, heapBytes } = this.#compilation;
+    if (captureResets > MAX_CAPTURE_RESETS || !hasFreeStack(stackBytes) || !hasFreeHeap(heapBytes)) {
       meter.charge(Math.min(WORK_PER_CHILD_PROCESS + captureResets, MAX_WORK_PER_OPERATION));
       this.#isolated ??= new IsolatedPattern(source, this.#flags);
       return this.#isolated.test(text);
@@ -54,6 +54,12 @@ function flagsOf(source: string): string {
     // Many schemas have escapes such as `\_`, which the Unicode mode forbids.
     return new RegExp(source).flags;
   }
+}
+
+function hasFreeHeap(bytes: number): boolean {
+  if (bytes === 0 || hasRoom(bytes)) return true;
+  expressions = new WeakMap(); // the next match may fit without them
+  return false;
 }
 
 /** The arguments of a call are put on the stack, and an overflow there is an ordinary exception. */

@@ -2,10 +2,12 @@
 
 /** Compiling this many can take seconds, and up to 80 MB. */
 export const MAX_CAPTURE_RESETS = 500_000;
-/** Two bounds for the stack that Node.js 20 takes, as measured: by the depth, and by the characters and repetitions. */
+/** Two bounds for the stack that V8 takes, as measured: by the depth, and by the characters and repetitions. */
 const STACK_BYTES_PER_LEVEL = 700;
 const STACK_BYTES_PER_CHARACTER = 95;
 const STACK_BYTES_PER_REPETITION = 150;
+/** The most that the code and the tables of a property such as `\p{L}` took, in a group that V8 unrolls six times. */
+const HEAP_BYTES_PER_UNICODE_PROPERTY = 170_000;
 
 const ESCAPE_OR_CLASS = /\\.|\[(?:\\.|[^\]\\])*\]/gs;
 const CAPTURE_START = /\((?:\?<[^=!>]+>|(?!\?))/;
@@ -23,6 +25,8 @@ export interface Compilation {
   /** A repeated group has code that resets each capture in it. Optimizing can copy that code into each alternative. */
   readonly captureResets: number;
   readonly stackBytes: number;
+  /** Only Unicode properties count, since the rest of a pattern takes little. */
+  readonly heapBytes: number;
 }
 
 /** Rewrites a pattern that repeats too many captures into an equivalent one with less code. */
@@ -69,5 +73,10 @@ function compilationOf(source: string, { isOptimized }: { isOptimized: boolean }
     STACK_BYTES_PER_CHARACTER * skeleton.replaceAll('(?:', '(').length +
       STACK_BYTES_PER_REPETITION * Math.min(depth, repetitions),
   );
-  return { source: isOptimized ? source : source + PADDING, captureResets, stackBytes };
+  const heapBytes = HEAP_BYTES_PER_UNICODE_PROPERTY * countUnicodeProperties(source);
+  return { source: isOptimized ? source : source + PADDING, captureResets, stackBytes, heapBytes };
+}
+
+export function countUnicodeProperties(source: string): number {
+  return source.split(/\\p/i).length - 1;
 }

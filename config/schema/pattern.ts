@@ -2,6 +2,7 @@ import type { RE2JS } from 're2js';
 import { hasRoom } from '../../src/ports/room.ts';
 import { library } from './libraries.ts';
 import { NativePattern } from './native-pattern.ts';
+import { countUnicodeProperties } from './pattern-compilation.ts';
 import { expandedAtomsOf } from './pattern-size.ts';
 import { MAX_WORK_PER_OPERATION, type Meter } from './work.ts';
 
@@ -106,10 +107,6 @@ export function compileLinear(source: string, translated = source): LinearProgra
 /** For RE2, a `\Q` without `\E` quotes everything after it. */
 function closeQuotation(text: string): string {
   return text.replace(/\\Q.*?\\E|\\[^Q]/gs, '').includes('\\Q') ? `${text}\\E` : text;
-}
-
-function countUnicodeProperties(source: string): number {
-  return source.split(/\\p/i).length - 1;
 }
 
 function translate(source: string): string {

@@ -73,7 +73,7 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
     const output = outputOf(String.raw`
       const { mock } = await import('node:test');
       const spawned = mock.method(process.getBuiltinModule('node:child_process'), 'spawnSync').mock;
-      const pattern = new Pattern('('.repeat(2_700) + 'a' + ')?'.repeat(2_700) + '\\2700');
+      const pattern = new Pattern('(?=a'.repeat(100_000) + ')'.repeat(100_000));
       console.log(...new Set([...'abc'].map(text => outcomeOf(pattern, text))), String(spawned.callCount()));`);
     expect(output).to.equal('TooExpensiveError 2');
   });
@@ -124,11 +124,15 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
     expect(output).to.equal('true true 1');
   });
 
-  full.it("patterns whose code would together exceed V8's code range all match in a large heap", () => {
+  full.it("the code of all patterns stays within a part of V8's code range, even in a large heap", () => {
     const script = String.raw`
-      const patterns = Array.from({ length: 650 }, (_, index) => new Pattern('\\p{L}'.repeat(120) + '|' + index));
-      console.log(patterns.every(pattern => outcomeOf(pattern, 'ж'.repeat(1_001)) === true));`;
-    expect(outputOf(script, 4_096)).to.equal('true');
+      const { codeBytes } = await import(${urlOf('src/ports/room')});
+      const source = '\\p{L}'.repeat(120);
+      globalThis.patterns = Array.from({ length: 64 }, (_, index) => new Pattern(source + '|' + index));
+      const isMatched = patterns.every(pattern => outcomeOf(pattern, 'ж'.repeat(1_001)) === true);
+      for (let count = 0; count < 3; count += 1) PROCESS_HEAP.collect();
+      console.log(isMatched, codeBytes() < 70_000_000);`;
+    expect(outputOf(script, 4_096)).to.equal('true true');
   });
 
   full.it('patterns whose code would together exceed the heap all match', () => {
