@@ -1,4 +1,4 @@
-// Package raftline is a client of raftline in one file, to copy into a program. It needs the standard library alone.
+// Package raftline is a client of raftline in one file, to copy into a program. It needs Go 1.27 and nothing else.
 //
 //	db, err := raftline.New(raftline.Options{Addresses: []string{"10.0.0.1:7001", "10.0.0.2:7001"}})
 //	_, err = db.Set("/app/db", "pg", raftline.Fields{"if": raftline.Fields{"absent": true}})

@@ -1,4 +1,4 @@
-"""A client of raftline in one file, to copy into a program. It needs Python 3.9 and nothing else.
+"""A client of raftline in one file, to copy into a program. It needs Python 3.15 and nothing else.
 
     from raftline import Raftline
 

@@ -89,7 +89,7 @@ export function buildSlowFsync(directory: string): string {
     if (status !== 0)
       throw new Error(`a slow fsync needs Linux and a C compiler: ${error?.message ?? stderr}`);
   };
-  run('cc', '-pthread', '-o', program, source);
+  run('cc', '-std=gnu23', '-pthread', '-o', program, source);
   run(program, '0', '', 'true');
   return program;
 }

@@ -52,7 +52,7 @@ export function buildGoProgram(source: string, name: string, module = 'clients')
   const program = buildWithGo(`tools/compat/${module}`, source, name);
   if (program === undefined)
     throw new MissingDependencyError(
-      `Go 1.26 or later to build ${name} (the first build needs network access)`,
+      `Go 1.27 or later to build ${name} (the first build needs network access)`,
     );
   return program;
 }

@@ -55,7 +55,7 @@ export function buildProgram(
   copyFileSync(join(CLIENTS, 'raftline.go'), join(directory, 'raftline/raftline.go'));
   writeFileSync(join(directory, 'raftline/impatience.go'), GO_IMPATIENCE);
   copyFileSync(join(PROGRAMS, `${name}.go`), join(directory, 'main.go'));
-  writeFileSync(join(directory, 'go.mod'), 'module drive\n\ngo 1.21\n');
+  writeFileSync(join(directory, 'go.mod'), 'module drive\n\ngo 1.27\n');
   const env = { ...process.env, GOPROXY: 'off', GOTOOLCHAIN: 'local', GOFLAGS: '' };
   // One build at a time. With an empty cache, each test file would otherwise compile the standard library.
   const lock = isInstalled('flock') ? ['flock', PROGRAMS] : [];
