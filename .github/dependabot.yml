@@ -11,6 +11,9 @@ updates:
       # The types are those of the oldest supported Node.js.
       - dependency-name: '@types/node'
         update-types: ['version-update:semver-major']
+      # src/wire/protobuf-depth.ts must change the copy that @grpc/proto-loader uses.
+      - dependency-name: protobufjs
+        update-types: ['version-update:semver-major']
   - package-ecosystem: github-actions
     directory: /
     schedule:

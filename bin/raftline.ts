@@ -2,8 +2,15 @@
 import module from 'node:module';
 import type { KeyCommandName } from './keys.ts';
 
-// Node 22 and later can cache compiled code, but only for modules that are loaded after this call.
-(module as { enableCompileCache?: () => void }).enableCompileCache?.();
+// An older Node.js would fail with a syntax error in the next bundle.
+const { node } = process.versions;
+if (Number.parseInt(node, 10) < 26) {
+  process.stderr.write(`raftline: needs Node.js 26 or later, and this is ${node}: see https://nodejs.org\n`);
+  process.exit(2);
+}
+
+// This caches the compiled code only of modules that are loaded later. Deno lacks the function.
+module.enableCompileCache?.();
 
 // The kernel discards unhandled signals to PID 1. Emulate the default action until a command installs its own handler,
 // so that a container stops promptly.

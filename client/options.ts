@@ -181,16 +181,7 @@ export interface RemoveOptions extends ChangeOptions {
 
 /** The fields of `get`, `set`, `remove` and `list`. */
 type BasicField =
-  | 'key'
-  | 'value'
-  | 'if'
-  | 'lease'
-  | 'prev'
-  | 'prefix'
-  | 'depth'
-  | 'values'
-  | 'limit'
-  | 'after';
+  'key' | 'value' | 'if' | 'lease' | 'prev' | 'prefix' | 'depth' | 'values' | 'limit' | 'after';
 
 /**
  * Adds the basic fields to an operation beyond the basic four. An application may narrow `TxnOp` by excluding

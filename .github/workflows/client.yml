@@ -27,7 +27,7 @@ jobs:
           ref: ${{ github.event.workflow_run.head_sha }}
       - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: 26
           cache: npm
       - name: Continue the branch, if there is one
         run: git fetch --depth=1 origin refs/heads/client:refs/heads/client || true

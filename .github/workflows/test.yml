@@ -1,5 +1,4 @@
-# Runs the parts of .ci/run: the tests on each supported version of Node.js, and the others once. It also runs the quick
-# tests on macOS. The weekly run and a release use --full.
+# Runs the parts of .ci/run, and the quick tests on macOS. The weekly run and a release use --full.
 name: test
 
 on:
@@ -35,36 +34,25 @@ jobs:
   test:
     runs-on: ubuntu-latest
     timeout-minutes: 120
-    strategy:
-      fail-fast: false
-      matrix:
-        node: [20, 22, 24, 26]
     steps:
       - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
       - uses: actions/setup-node@v6
         with:
-          node-version: ${{ matrix.node }}
-          cache: npm
-      - run: sudo .ci/install
-      - run: .ci/run ${TIER:+"$TIER"} test
-
-  # These parts install their own Node.js.
-  newest:
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v7
-        with:
-          fetch-depth: 0
-      - uses: actions/setup-node@v6
-        with:
           node-version: 26
           cache: npm
+      - uses: actions/setup-python@v6
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: examples/starters/go/go.mod
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - run: rustup update stable
       - run: sudo .ci/install
-      - run: .ci/run ${TIER:+"$TIER"} newest
-      - run: .ci/run environment
+      - run: .ci/run ${TIER:+"$TIER"} test newest-npm environment
 
   # A new advisory says nothing about a commit, so it does not fail a push or a release.
   audit:

@@ -46,7 +46,7 @@ export async function feedKeys(
     }
   };
   const flush = async () => {
-    for (let staleFlushes = 0; ; ) {
+    for (let staleFlushes = 0; ;) {
       await sleep(FLUSH_INTERVAL_MS, signal);
       signal.throwIfAborted();
       const changes = [...pending];

@@ -22,7 +22,7 @@ export async function searchValues(client: Client, prefix: string, text: string)
   if (text === '' || text.length > MAX_QUERY_CHARS)
     rejectRequest('BAD_REQUEST', `the text to search for must have 1 to ${MAX_QUERY_CHARS} characters`);
   // Lowercasing would change the length of some texts, and so the position of the match.
-  const pattern = new RegExp(text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'iu');
+  const pattern = new RegExp(RegExp.escape(text), 'iu');
   const matches: Match[] = [];
   const skipped = { maskedValues: 0, encryptedValues: 0, binaryValues: 0 };
   const fields = { prefix, values: true, limit: KEYS_PER_PAGE };

@@ -117,7 +117,7 @@ export class AtomicFile {
   }
 
   write(bytes: Buffer): void {
-    for (let offset = 0; offset < bytes.length; ) {
+    for (let offset = 0; offset < bytes.length;) {
       const written = writeSync(this.#fd, bytes, offset, bytes.length - offset, this.#size);
       offset += written;
       this.#size += written;

@@ -43,7 +43,7 @@ export async function findLongerName(client: Client, prefix: string): Promise<st
   if (!endsWithName(prefix)) return undefined;
   const directoryEnd = `${prefix}/${LAST_CHARACTER}`;
   // Longer names sort before the directory, as `1-old` does, or after it. The early stages have `list`, but no `range`.
-  for (let after = prefix; ; ) {
+  for (let after = prefix; ;) {
     const [key] = (await sendRequest({ client }, 'list', { prefix, after, depth: 1, limit: 1 })).keys ?? [];
     if (!key?.startsWith(`${prefix}/`)) return key;
     after = key.startsWith(directoryEnd) ? key : directoryEnd;

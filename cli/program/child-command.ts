@@ -24,13 +24,11 @@ import { flushOutput } from './standard-streams.ts';
 import { killProcessTree, type SpawnSpec, toSpawnSpec } from './windows.ts';
 
 const IS_WINDOWS = process.platform === 'win32';
-const NOT_EXECUTABLE_HINT = 'not an executable; put its interpreter first, as in node app.js';
 const SPAWN_ERROR_HINTS: Readonly<Record<string, string>> = {
   ENOENT: `command not found; check its name and PATH${IS_WINDOWS ? ' (echo, dir and the like need cmd /c before them)' : ''}`,
   EACCES: 'permission denied; check that it is executable',
   E2BIG: 'argument list or environment too long',
-  EFTYPE: NOT_EXECUTABLE_HINT,
-  UNKNOWN: NOT_EXECUTABLE_HINT, // how Windows reports EFTYPE before Node 22
+  EFTYPE: 'not an executable; put its interpreter first, as in node app.js',
 };
 /** The exit statuses that shells use for these failures. */
 export const EXIT_NOT_FOUND = 127;

@@ -1,7 +1,6 @@
 import { ClientError } from '../../client/errors.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { outdatedNodeAdvice } from '../../src/wire/node-version.ts';
 import { truncateText } from '../../src/wire/text.ts';
 import { type Command, DEFAULT_ADDRESS, type Invocation, UsageError } from './command-spec.ts';
 import { exitStatus } from './exit-status.ts';
@@ -30,8 +29,6 @@ export function reportError(error: unknown, prefix: string): number {
   }
   const message = error instanceof Error ? error.message : String(error);
   printError(`${prefix} failed: ${message}`);
-  const advice = outdatedNodeAdvice();
-  if (advice !== undefined) printError(advice);
   if (process.env.DEBUG !== undefined && error instanceof Error) writeToStandardError(`${error.stack}\n`);
   return 3;
 }

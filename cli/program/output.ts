@@ -60,9 +60,8 @@ export function exitOnClosedPipe(): void {
   onAbort(closedPipeSignal(), () => void exitAfterOutput(0));
 }
 
-/** Windows reports EOF before Node 22. */
 export function isClosedPipe({ code }: NodeJS.ErrnoException): boolean {
-  return code === 'EPIPE' || code === 'EOF';
+  return code === 'EPIPE';
 }
 
 /** The errors of `printLogLine`. A stream passes an error to the callback of the write before it emits it. */

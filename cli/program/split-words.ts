@@ -12,7 +12,7 @@ export function splitWords(text: string): string[] {
   const line = withoutComment(text);
   const words: string[] = [];
   let word: string | undefined;
-  for (let offset = 0; offset < line.length; ) {
+  for (let offset = 0; offset < line.length;) {
     const rest = line.slice(offset);
     const space = /^\s+/.exec(rest);
     if (space) {
@@ -32,7 +32,7 @@ export function splitWords(text: string): string[] {
 /** A line without its comment. A `#` inside a word or inside quotes does not begin a comment. */
 export function withoutComment(line: string): string {
   let isWordStart = true;
-  for (let offset = 0; offset < line.length; ) {
+  for (let offset = 0; offset < line.length;) {
     if (line[offset] === '#' && isWordStart) return line.slice(0, offset);
     const [quoted] = QUOTED.exec(line.slice(offset)) ?? [];
     isWordStart = quoted === undefined && /\s/.test(line[offset] ?? '');

@@ -4,7 +4,6 @@
  */
 import { closeSync, openSync } from 'node:fs';
 import { isOutOfDescriptors } from '../../src/files/system-errors.ts';
-import { outdatedNodeAdvice } from '../../src/wire/node-version.ts';
 import { type ClientError, localError } from '../errors.ts';
 
 type Age = typeof import('age-encryption');
@@ -64,7 +63,6 @@ function missingPackagesError(purpose: string, packages: string, cause: unknown)
     return localError('BAD_REQUEST', message, { op: 'encrypt', cause });
   }
   const advice = `run npm install ${packages}, and if a bundler has built this program, make raftline an external package there`;
-  const isMissing = (cause as NodeJS.ErrnoException).code?.endsWith('MODULE_NOT_FOUND');
-  const message = `${purpose} a package that could not be loaded; ${isMissing ? advice : (outdatedNodeAdvice() ?? advice)}`;
+  const message = `${purpose} a package that could not be loaded; ${advice}`;
   return localError('BAD_REQUEST', message, { op: 'encrypt', cause });
 }

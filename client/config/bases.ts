@@ -31,7 +31,7 @@ export async function followBases(
 ): Promise<Map<string, KeyedVersion>> {
   const entries = new Map([...known].flatMap(entry => (isBaseKey(entry.key) ? [[entry.key, entry]] : [])));
   const layers = [...entries.keys()].flatMap(key => layerOfBaseKey(key) ?? []);
-  for (const asked = new Set<string>(); ; ) {
+  for (const asked = new Set<string>(); ;) {
     const bases = layers.flatMap(layer => chainOf(layer, key => entries.get(key)?.value).slice(0, -1));
     const unread = [...new Set(bases)].filter(base => !asked.has(base));
     if (unread.length === 0) return entries;

@@ -119,7 +119,7 @@ async function collectViolations(
   options?: CallOptions,
 ): Promise<Violation[]> {
   const violations = [...(firstPage.violations ?? [])];
-  for (let after = firstPage.next ?? null; after !== null; ) {
+  for (let after = firstPage.next ?? null; after !== null;) {
     const fields = { prefix: context.absoluteKey(prefix), after };
     const page = await context.request('validate', fields, options);
     violations.push(...page.violations);

@@ -85,7 +85,7 @@ export class LineLink implements Link {
     socket.once('connect', () => {
       this.isAccepted = true;
     });
-    socket.on('data', chunk => {
+    socket.on('data', (chunk: Buffer) => {
       // The reply to the first ping does not show that the node serves calls.
       if (this.#heldText === undefined) this.lastReceivedAt = clock.now();
       for (const line of lineBuffer.pushChunk(chunk)) this.#handleLine(line);

@@ -23,7 +23,7 @@ type Outcome = NonNullable<RequestTrace['outcome']>;
 /** Only the first call counts. */
 type EndTrace = (outcome: Outcome, address?: string) => void;
 
-const channel = tracingChannel<unknown, RequestTrace>('raftline:request');
+const channel = tracingChannel<RequestTrace>('raftline:request');
 
 /** Undefined without a subscriber. Every event is published in the context of this call, wherever the trace ends. */
 export function startTrace(
@@ -44,8 +44,7 @@ export function startTrace(
         else reject(new Error(`${op}: ${outcome}`));
       };
     });
-  // The typings of Node.js 20 say that this returns nothing.
-  Promise.resolve(channel.tracePromise(untilEnd, message)).catch(() => {});
+  channel.tracePromise(untilEnd, message).catch(() => {});
   return end;
 }
 

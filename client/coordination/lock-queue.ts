@@ -252,7 +252,7 @@ export class LockQueue {
   ): Promise<{ queued: Entry[]; rev: number }> {
     const queued: Entry[] = [];
     let firstRev: number | undefined;
-    for (let from = bound; ; ) {
+    for (let from = bound; ;) {
       const fields = { prefix: this.#directory, depth: 1, values: true, limit: 2, ...from };
       const page = await this.#context.request('list', fields, options);
       firstRev ??= page.rev;

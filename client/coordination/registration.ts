@@ -295,7 +295,7 @@ export class Registration {
     if (this.#isReconciling || !this.#hasStarted) return;
     this.#isReconciling = true;
     const { signal } = this.#stopController;
-    for (let failures = 0; !signal.aborted; ) {
+    for (let failures = 0; !signal.aborted;) {
       this.#resetIfClusterReplaced();
       if (this.#ownsKey || this.successor !== undefined) {
         this.#rejections.write = undefined;

@@ -46,7 +46,7 @@ async function* pastPages(
   { values, read, timeout, signal }: ListOptions,
 ): AsyncGenerator<Page, string | undefined, void> {
   const fields = { to: prefixEnd(prefix) ?? '', rev, read, only: values ? undefined : ('keys' as const) };
-  for (let lastKey = after; ; ) {
+  for (let lastKey = after; ;) {
     const page = await request('range', { key: successorOf(lastKey), ...fields }, { timeout, signal }).catch(
       ignoring('COMPACTED', 'FUTURE_REV', 'WRONG_STAGE', 'UNKNOWN_OP'),
     );

@@ -30,8 +30,7 @@ export interface Validator<Value> {
 }
 
 type Validated<Value> =
-  | { readonly value: Value; readonly issues?: undefined }
-  | { readonly issues: readonly Issue[] };
+  { readonly value: Value; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
 
 interface Issue {
   readonly message: string;

@@ -78,7 +78,7 @@ function endOfValue(text: string, start: number): number {
   if (text[start] === '"') return endOfString(text, start);
   if (text[start] !== '[') return search(text, /[\s,}\]]/g, start);
   let at = start + 1;
-  for (let depth = 1; depth > 0; ) {
+  for (let depth = 1; depth > 0;) {
     if (text[at] === '[') depth += 1;
     else if (text[at] === ']') depth -= 1;
     at = text[at] === '"' ? endOfString(text, at) : at + 1;

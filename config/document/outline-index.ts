@@ -43,7 +43,7 @@ export class OutlineIndex {
 
   /** The keys of the objects around a key, innermost first. A slash in a listed name starts no object. */
   *parentsOf(key: string): Generator<string> {
-    for (let child = key; ; ) {
+    for (let child = key; ;) {
       const directory = this.members.get(child)?.directory ?? child.slice(0, child.lastIndexOf('/') + 1);
       child = rootKeyOf(directory);
       if (child === '') return;

@@ -144,7 +144,7 @@ export function shapeAt(path: string, root: Shape): Shape {
 /** The fallback if no split fits the shape: takes the most likely name at each level. */
 function firstSplit(path: string, root: Shape): PathStep[] {
   const steps: PathStep[] = [];
-  for (let last = { shape: root, end: -1 }; last.end < path.length; ) {
+  for (let last = { shape: root, end: -1 }; last.end < path.length;) {
     const [step] = possibleSteps(path, last.end + 1, last.shape);
     steps.push(step as PathStep);
     last = step as PathStep;

@@ -141,7 +141,7 @@ export function* withSchema<Result>(
 
 function brokenRuleFor(error: unknown): BrokenRule {
   if (error instanceof NoRoomError) return { rule: 'limit', reason: `cannot be validated: ${error.message}` };
-  // A deeply nested value overflows the stack, and Ajv throws when it compares objects that have a "valueOf".
+  // A deeply nested value overflows the stack.
   const isTooLarge = error instanceof TooExpensiveError || error instanceof RangeError;
   return isTooLarge ? TOO_EXPENSIVE : { rule: 'limit', reason: 'cannot be validated' };
 }

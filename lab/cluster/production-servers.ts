@@ -74,7 +74,7 @@ export class ProductionServers implements Servers {
       );
     // The client retries if the leader has just died.
     await using client = connect(others.map(({ address }) => address));
-    for (const deadline = performance.now() + REMOVE_TIMEOUT_MS; ; ) {
+    for (const deadline = performance.now() + REMOVE_TIMEOUT_MS; ;) {
       try {
         await client.request('remove-node', { node: id }, { timeout: REMOVE_TIMEOUT_MS });
         return;

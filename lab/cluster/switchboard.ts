@@ -243,7 +243,7 @@ export class Switchboard {
       this.#pendingConnects.delete(pending);
       streams.push({ source: pending.socket, bytes: [] });
     }
-    for (const { source, bytes } of streams) source.on('data', chunk => bytes.push(chunk)).resume();
+    for (const { source, bytes } of streams) source.on('data', (chunk: Buffer) => bytes.push(chunk)).resume();
     await sleep(INTERCEPT_LINGER_MS);
     // After a stall of this process, timers run before sockets are read.
     await setImmediate();
@@ -293,7 +293,7 @@ export class Switchboard {
     this.#pendingConnects.add(pending);
     // Keep reading the socket meanwhile, or a close would go unnoticed.
     let earlyBytes = head.length;
-    socket.on('data', bytes => {
+    socket.on('data', (bytes: Buffer) => {
       earlyBytes += bytes.length;
       if (earlyBytes > MAX_EARLY_BYTES) socket.destroy();
       else pending.early.push(bytes);
@@ -459,7 +459,7 @@ class Flow {
     this.#source = source;
     this.#target = target;
     let hasEnded = false;
-    source.on('data', bytes => this.#enqueue(bytes));
+    source.on('data', (bytes: Buffer) => this.#enqueue(bytes));
     source.on('end', () => {
       hasEnded = true;
       this.#enqueue('end');

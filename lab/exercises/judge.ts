@@ -76,11 +76,11 @@ export async function compileAttempt(
   exercise: Exercise,
   { text, directory, path }: Attempt,
 ): Promise<string> {
-  const options = { target: 'es2023', verbatimModuleSyntax: true, useDefineForClassFields: true };
+  const options = { verbatimModuleSyntax: true, useDefineForClassFields: true };
   try {
     const { code } = await transform(text, {
       loader: 'ts',
-      target: 'es2023',
+      target: 'node26',
       sourcemap: 'inline',
       sourcefile: path,
       tsconfigRaw: { compilerOptions: options },

@@ -46,10 +46,7 @@ export interface TestResult {
 
 /** The worker's messages: a test has started, a test has finished, or all have; a process has started or exited. */
 export type WorkerReport =
-  | { readonly starting: string }
-  | TestResult
-  | 'done'
-  | { readonly pid: number; readonly isRunning: boolean };
+  { readonly starting: string } | TestResult | 'done' | { readonly pid: number; readonly isRunning: boolean };
 
 type SimulatorScenarios = typeof import('../../sim/scenarios/scenarios.ts');
 

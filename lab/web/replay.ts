@@ -148,7 +148,7 @@ export class Replay implements SceneSource, TimeControl {
       }
     }
     scene.now = to;
-    for (let sent = this.#messages[cursor.messages]; sent !== undefined && sent.at <= to; ) {
+    for (let sent = this.#messages[cursor.messages]; sent !== undefined && sent.at <= to;) {
       if (sent.at > to - MESSAGE_DISPLAY_MS)
         scene.addMessage({ ...sent, sent: sent.at, arrives: sent.at + MESSAGE_DISPLAY_MS });
       cursor.messages += 1;

@@ -18,7 +18,7 @@ export function parseLong(json: Buffer): unknown {
   const longStrings: string[] = [];
   let skeleton = '';
   let consumed = 0;
-  for (let openQuote = json.indexOf(QUOTE); openQuote !== -1; ) {
+  for (let openQuote = json.indexOf(QUOTE); openQuote !== -1;) {
     const closeQuote = json.indexOf(QUOTE, openQuote + 1);
     if (closeQuote === -1) break; // invalid JSON, which the parser will report
     if (closeQuote - openQuote > LONG_STRING_LENGTH && json[closeQuote + 1] !== COLON) {

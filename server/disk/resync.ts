@@ -30,7 +30,7 @@ export function resyncFile(files: FileSystem, path: string): void {
 
 function overwrite(files: FileSystem, fd: number): void {
   const block = Buffer.allocUnsafe(BLOCK_BYTES);
-  for (let position = 0; ; ) {
+  for (let position = 0; ;) {
     const length = files.read(fd, block, 0, block.length, position);
     if (length === 0) return;
     position += files.write(fd, block, 0, length, position);

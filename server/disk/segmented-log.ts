@@ -307,7 +307,7 @@ function readRun(
   to: number,
   batch: ReadBatch,
 ): void {
-  for (let nextIndex = index; nextIndex <= to; ) {
+  for (let nextIndex = index; nextIndex <= to;) {
     if (!reader.next())
       throwCorruption(path, reader.offset, `unexpected end of file before entry ${nextIndex}`);
     if (!reader.isArray) continue;

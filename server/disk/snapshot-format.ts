@@ -216,8 +216,7 @@ export interface SnapshotFault {
 }
 
 export type SnapshotLoadResult =
-  | { readonly loaded: LoadedSnapshot; readonly bytes: number }
-  | { readonly fault: SnapshotFault };
+  { readonly loaded: LoadedSnapshot; readonly bytes: number } | { readonly fault: SnapshotFault };
 
 /**
  * Reads and validates a snapshot file. Returns corruption as a fault, but throws if a later version wrote the file. For
@@ -308,7 +307,7 @@ export async function readSnapshot(chunks: AsyncIterable<Buffer>, name: string):
       offset += lines.length;
       continue;
     }
-    for (let start = 0; start < lines.length; ) {
+    for (let start = 0; start < lines.length;) {
       const end = lines.indexOf('\n', start) + 1;
       const fault = addTrimmedLine(lines.subarray(start, end));
       if (fault !== undefined) return { fault };

@@ -74,7 +74,7 @@ export class ReplyReservations {
   readonly #startWaiting = (): void => {
     this.#isScheduled = false;
     const queues = [...this.#waiting];
-    for (let oldest = 0, newest = queues.length - 1; oldest <= newest && this.#fits(0); ) {
+    for (let oldest = 0, newest = queues.length - 1; oldest <= newest && this.#fits(0);) {
       const queue = queues[this.#isNewestNext ? newest-- : oldest++];
       if (queue?.nextBytes === undefined || !this.#fits(queue.nextBytes)) continue;
       this.#isNewestNext = !this.#isNewestNext;

@@ -35,7 +35,7 @@ export class HandshakeQueue {
   }
 
   readonly #afterIteration = (): void => {
-    for (let started = 0; started < HANDSHAKES_PER_ITERATION; ) {
+    for (let started = 0; started < HANDSHAKES_PER_ITERATION;) {
       const handshake = this.#waiting.shift();
       if (handshake === undefined) break;
       if (!handshake.socket.readable) continue;

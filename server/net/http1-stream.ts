@@ -138,7 +138,7 @@ export class Http1Stream extends Duplex implements ConnectionHandler {
 
   /** Only an empty line can complete a head, so the lines before it need not be parsed one by one. */
   #lengthOfNextPiece(): number {
-    for (let start = 0; ; ) {
+    for (let start = 0; ;) {
       const end = this.#input.indexOf(LINE_FEED, start) + 1;
       if (end === 0) return this.#input.length;
       if (this.exchange !== undefined || end - start <= '\r\n'.length) return end;

@@ -91,7 +91,7 @@ export class Http2Session implements FrameHandler, ConnectionHandler {
     this.#announceSettings();
     const increment = options.connectionWindowBytes - DEFAULT_WINDOW_BYTES;
     if (increment > 0) this.#output.sendUint32Frame(FRAME.WINDOW_UPDATE, 0, increment);
-    socket.on('data', chunk => this.#onSocketData(chunk));
+    socket.on('data', (chunk: Buffer) => this.#onSocketData(chunk));
     socket.once('end', () => this.#output.end());
     socket.once('close', () => this.#cancelStreams());
   }

@@ -137,7 +137,7 @@ export class LineBuffer {
 
   /** Emits the lines before the first invalid one. */
   #emitValidLines(lines: Buffer): void {
-    for (let start = 0; start < lines.length; ) {
+    for (let start = 0; start < lines.length;) {
       const newline = lines.indexOf(NEWLINE, start);
       const end = newline === -1 ? lines.length : newline;
       const limit = this.#limitOf(lines.subarray(start, end), end - start);

@@ -133,7 +133,7 @@ export class ReplyWriter {
 
   /** Writes the next parts of a long line, then any queued replies. Returns true if more can be written right away. */
   #writeLongLine(): boolean {
-    for (let size = 0; this.#longLineParts !== undefined; ) {
+    for (let size = 0; this.#longLineParts !== undefined;) {
       if (size >= LONG_LINE_BYTES_PER_TICK) return true;
       const step = this.#longLineParts.next();
       const part = step.done ? '\n' : step.value;

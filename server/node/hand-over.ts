@@ -70,7 +70,7 @@ async function resign(replica: Replica, clock: Clock, deadline: number): Promise
 
 /** Waits for the replies to forwarded requests, which would be lost if the connections were closed first. */
 async function drainForwardedRequests(replica: Replica, clock: Clock, deadline: number): Promise<void> {
-  for (let hasPendingReplies = true; hasPendingReplies && clock.now() < deadline; ) {
+  for (let hasPendingReplies = true; hasPendingReplies && clock.now() < deadline;) {
     hasPendingReplies = replica.hasPendingReplies;
     // One more wait after the last reply, which may not have been flushed yet.
     await sleep(clock, POLL_INTERVAL_MS);

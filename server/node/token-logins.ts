@@ -36,7 +36,7 @@ export class TokenLogins implements Tokens {
   async issue(login: number): Promise<string | Failure | undefined> {
     const { clock } = this.#host;
     // Wait for the signing key, which the leader proposes just after access control is enabled.
-    for (const deadline = clock.now() + DEFAULT_REQUEST_TIMEOUT_MS; clock.now() < deadline; ) {
+    for (const deadline = clock.now() + DEFAULT_REQUEST_TIMEOUT_MS; clock.now() < deadline;) {
       const store = this.#host.store();
       if (store === undefined) return undefined;
       if (store.tokenKey !== undefined) return this.#signedTokens.issue(store, login, clock.date());

@@ -37,7 +37,7 @@ export class PasswordSharing {
     entries: Iterable<VerifiedPassword> = this.#passwords.current(),
   ): void {
     const mayBeUnsealed = link.isEncrypted || this.#isTrustedHost(parseAddress(address).host);
-    for (const unsent = link.isUp ? [...entries] : []; unsent.length > 0; ) {
+    for (const unsent = link.isUp ? [...entries] : []; unsent.length > 0;) {
       const json = JSON.stringify(unsent.splice(0, ENTRIES_PER_FRAME));
       const content = mayBeUnsealed ? json : this.#secret?.seal(json);
       if (content !== undefined) link.send({ header: { type: 'passwords', content }, lines: [] });

@@ -417,7 +417,7 @@ function openSession(
  * that client writes can run in between.
  */
 function* expireLeasesAndSessions(store: Store, maxExpiries = Number.POSITIVE_INFINITY): Work<Outcome> {
-  for (let expiriesLeft = maxExpiries; ; ) {
+  for (let expiriesLeft = maxExpiries; ;) {
     const due = store.leases.due(store.time, THRESHOLDS.removalsPerStep);
     for (const id of due) {
       if (expiriesLeft <= 0) return { ok: true, rev: store.rev };

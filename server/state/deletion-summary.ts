@@ -243,7 +243,7 @@ function* reduceTo(unsorted: readonly Deletions[], maxSize: number): Work<Deleti
   /** Stops at `maxCount` + 1. A prefix that ends at this depth has no next character, and is a branch of its own. */
   function childrenOf({ start, end }: Branch, depth: number, maxCount: number): Branch[] {
     const children: Branch[] = [];
-    for (let first = start; first < end && children.length <= maxCount; ) {
+    for (let first = start; first < end && children.length <= maxCount;) {
       const character = prefixAt(first).charCodeAt(depth);
       let next = first + 1;
       while (next < end && prefixAt(next).charCodeAt(depth) === character) next += 1;

@@ -64,7 +64,7 @@ export function hasForbiddenKeys(
   const permissions = access.isOn ? access.permissionsOf(login) : undefined;
   if (permissions === undefined || permissions.all) return false;
   const prefixes = permission === 'write' ? permissions.write : [...permissions.write, ...permissions.read];
-  for (let from: string | undefined = ''; from !== undefined; ) {
+  for (let from: string | undefined = ''; from !== undefined;) {
     const key = leases.firstKeyOf(id, from);
     if (key === undefined) return false;
     const prefix = prefixes.find(candidate => hasPrefix(key, candidate));

@@ -84,7 +84,7 @@ export class Policies {
     this.#chains ??= linkPolicies(this.#byPrefix);
     const chains = this.#chains;
     let low = 0;
-    for (let high = chains.length; low < high; ) {
+    for (let high = chains.length; low < high;) {
       const middle = (low + high) >> 1;
       if ((chains[middle] as PolicyChain).policy.prefix <= key) low = middle + 1;
       else high = middle;

@@ -115,7 +115,7 @@ function* merge(
 ): Work<SortedKey[]> {
   const merged: SortedKey[] = [];
   const length = Math.min(count, earlier.length + later.length);
-  for (let taken = 0; merged.length < length; ) {
+  for (let taken = 0; merged.length < length;) {
     const a = earlier[taken];
     const b = later[merged.length - taken];
     const key = a !== undefined && (b === undefined || compare(a, b) <= 0) ? a : (b as SortedKey);

@@ -16,9 +16,7 @@ interface SeedTask {
 }
 
 export type Task =
-  | SeedTask
-  | { readonly kind: 'scenario'; readonly name: string }
-  | ({ readonly kind: 'test' } & UnitTest);
+  SeedTask | { readonly kind: 'scenario'; readonly name: string } | ({ readonly kind: 'test' } & UnitTest);
 
 /** A violation, as it is sent between threads. */
 export interface Finding {

@@ -321,7 +321,7 @@ export class SimSocket extends Duplex {
 
   #takeChunk(): Buffer {
     const parts: Buffer[] = [];
-    for (let room = MAX_READ_BYTES; room > 0; ) {
+    for (let room = MAX_READ_BYTES; room > 0;) {
       const segment = this.#received.shift();
       if (segment === undefined) break;
       if (segment.length > room) this.#received.unshift(segment.subarray(room));

@@ -26,7 +26,7 @@ export function findJsonFault(text: string): JsonFault | undefined {
   let depth = 0;
   let expected: Expected = 'value';
   let lastCommaIndex = 0;
-  for (let position = 0; ; ) {
+  for (let position = 0; ;) {
     while (isSpace(text.charCodeAt(position))) position += 1;
     const unit = text[position];
     const isClosing = unit === '}' || unit === ']';

@@ -54,7 +54,7 @@ const CODE_POINTS_PER_BATCH = 4_096;
 export function keyFromBytes(bytes: Uint8Array): string {
   let key = '';
   const codePoints: number[] = [];
-  for (let offset = 0; offset < bytes.length; ) {
+  for (let offset = 0; offset < bytes.length;) {
     const codePoint = characterAt(bytes, offset);
     codePoints.push(codePoint ?? ESCAPE_OFFSET + (bytes[offset] as number));
     offset += codePoint === undefined ? 1 : utf8LengthOf(codePoint);

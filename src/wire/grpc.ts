@@ -370,7 +370,7 @@ function fromValue(field: SchemaField, content: unknown, isRequest: boolean): un
 export function* lengthDelimitedFields(
   bytes: Buffer,
 ): Generator<{ readonly number: number; readonly content: Buffer }> {
-  for (let offset = 0; offset < bytes.length; ) {
+  for (let offset = 0; offset < bytes.length;) {
     const [tag, from] = readVarint(bytes, offset);
     const [size, contentStart] = readVarint(bytes, from);
     offset = contentStart + size;

@@ -6,8 +6,7 @@ export type RequestId = string | number;
 
 /** The result of a request. `rev` is the revision of the store. */
 export type Outcome<Reply extends Success = Success> =
-  | Reply
-  | { readonly ok: false; readonly error: Failure };
+  Reply | { readonly ok: false; readonly error: Failure };
 
 export interface Success {
   readonly ok: true;

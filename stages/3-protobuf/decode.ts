@@ -13,7 +13,7 @@ const WIRE_TYPE = { varint: 0, lengthDelimited: 2 };
 /** The bytes have only the numbers of the fields. Their names and types come from the schema. */
 export function decode(type: Type, bytes: Buffer): Record<string, unknown> {
   const message: Record<string, unknown> = {};
-  for (let offset = 0; offset < bytes.length; ) {
+  for (let offset = 0; offset < bytes.length;) {
     const [tag, afterTag] = readVarint(bytes, offset);
     const field = fieldOf(type, tag);
     const [integer, start] = readVarint(bytes, afterTag);

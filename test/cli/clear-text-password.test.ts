@@ -27,7 +27,7 @@ slow.describe('a client without TLS, at a node that speaks only TLS', () => {
     const refusal = JSON.stringify({ id: null, ...rejection('TLS_REQUIRED', true, false) });
     server = createServer(socket => {
       const chunks: Buffer[] = [];
-      socket.on('error', () => {}).on('data', chunk => chunks.push(chunk));
+      socket.on('error', () => {}).on('data', (chunk: Buffer) => chunks.push(chunk));
       socket.once('data', () => socket.end(`${refusal}\n`));
       connections.push(new Promise(resolve => socket.on('close', () => resolve(Buffer.concat(chunks)))));
     });

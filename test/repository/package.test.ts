@@ -108,7 +108,7 @@ describe('the files of the package', function () {
   });
 
   long.it(
-    'a global install from git fails and prints working alternatives, instead of silently installing no binary @newest',
+    'a global install from git fails and prints working alternatives, instead of silently installing no binary @newest-npm',
     function () {
       this.timeout(600_000);
       // The install fails before it needs source files or dependencies, so they are not copied.
@@ -198,14 +198,14 @@ long.describe('the package', function () {
     expect(mapsWithMissingSources).to.deep.equal([]);
   });
 
-  it('the installed program runs @newest', () => {
+  it('the installed program runs @newest-npm', () => {
     const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     const { status, stdout, stderr } = run('npx', ['--no-install', 'raftline', '--version'], project);
     expect(status, stderr).to.equal(0);
     expect(stdout).to.equal(`${version}\n`);
   });
 
-  it('the manual’s command installs the tarball from its URL @newest', async () => {
+  it('the manual’s command installs the tarball from its URL @newest-npm', async () => {
     const [, flags = ''] = /`npm install ([^`]*) URL`/.exec(INSTALLATION_GUIDE) ?? [];
     const server = createServer((_, response) => response.end(readFileSync(archive)));
     await once(server.listen(0, '127.0.0.1'), 'listening');
@@ -272,7 +272,7 @@ long.describe('the package', function () {
       expect(notices).to.match(new RegExp(`^${name} [\\d.]+\n\n(.|\n){0,200}Copyright`, 'm'));
   });
 
-  it('the installed client can connect, set and get @newest', async () => {
+  it('the installed client can connect, set and get @newest-npm', async () => {
     const lab = await LabProgram.start(['0']);
     try {
       writeFileSync(
@@ -529,7 +529,7 @@ describe('the client-only package', function () {
   }
 
   long.it(
-    'the client package runs without any other package, and is smaller than 1.6 MB @newest',
+    'the client package runs without any other package, and is smaller than 1.6 MB @newest-npm',
     async () => {
       const installed = await installAlone();
       const { dependencies } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8'));
@@ -580,7 +580,7 @@ describe('the client-only package', function () {
         const child = spawn(process.execPath, ['shop.js', cluster.addresses.join(',')], { cwd: directory });
         applications.push(child);
         const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-        return async () => JSON.parse((await lines.next()).value);
+        return async () => JSON.parse((await lines.next()).value ?? '');
       };
       const killApplications = () =>
         Promise.all(applications.splice(0).map(child => child.kill('SIGKILL') && once(child, 'close')));
@@ -677,7 +677,7 @@ describe('the client-only package', function () {
   );
 
   long.it(
-    'npm can install the client from a git branch, and committing an unchanged client adds no commit @newest',
+    'npm can install the client from a git branch, and committing an unchanged client adds no commit @newest-npm',
     async function () {
       const before = process.env;
       const git = (...args: string[]) => {
@@ -724,7 +724,7 @@ long.describe('an application on the packed packages', function () {
 long.describe('an installation from a git repository', function () {
   this.timeout(900_000).slow(120_000);
 
-  it('npm install from a git repository builds the program @only-newest', function () {
+  it('npm install from a git repository builds the program @newest-npm', function () {
     const listed = run('git', ['ls-files', '--cached', '--others', '--exclude-standard', '-z'], root);
     if (listed.status !== 0 || spawnSync('npm', ['--version']).error !== undefined)
       skip(this, 'needs git and npm');

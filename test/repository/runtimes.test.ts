@@ -25,25 +25,22 @@ const locked = ['lock', 'job', '--address', address, '--', 'echo', 'held'];
 console.log(execFileSync(process.execPath, ['dist/raftline.cjs', ...locked], { encoding: 'utf8' }).trim());
 `;
 
-long.describe('a version of Node.js that cannot require an ES module', function () {
+long.describe('a version of Node.js that is too old', function () {
   this.timeout(180_000);
 
-  it('is named as the cause by the commands that fail, and the others still work', function () {
+  it('is refused before a command does anything', function () {
     if (process.platform !== 'linux') skip(this, 'needs Linux');
     const cwd = makeScratchDirectory();
     try {
-      installPackages(this, cwd, ['--prefix', cwd, `node-linux-${process.arch}@22.11.0`]);
+      installPackages(this, cwd, ['--prefix', cwd, `node-linux-${process.arch}@20.20.2`]);
       const raftline = (...args: string[]) =>
         spawnSync(join(cwd, 'node_modules/.bin/node'), [join(root, 'dist/raftline.cjs'), ...args], {
           cwd,
           encoding: 'utf8',
         });
-      for (const { stderr } of [
-        raftline('certs', 'certs', '--nodes', 'n1=localhost:7001'),
-        raftline('secrets', 'keygen', 'key'),
-      ])
-        expect(stderr).to.include('Node.js 22.11.0 is not supported').and.not.to.include('npm install');
-      expect(raftline('--version')).to.include({ status: 0, stderr: '' });
+      const stderr = 'raftline: needs Node.js 26 or later, and this is 20.20.2: see https://nodejs.org\n';
+      for (const args of [['serve'], ['get', '/a'], ['secrets', 'keygen', 'key']])
+        expect(raftline(...args)).to.include({ status: 2, stdout: '', stderr });
     } finally {
       rmSync(cwd, { recursive: true });
     }

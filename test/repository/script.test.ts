@@ -342,7 +342,7 @@ long.describe('tools/build/raftline.mjs', function () {
       write('bin/raftline.ts', "console.log('first');\n");
     });
 
-    it('npx raftline installs and builds as the first command, and reports that on stderr @newest', async () => {
+    it('npx raftline installs and builds as the first command, and reports that on stderr @newest-npm', async () => {
       rmSync(join(project, 'node_modules'));
       // npx puts this directory on the PATH, so the launcher's `npm ci` finds the packages without a registry.
       write(
@@ -355,7 +355,7 @@ long.describe('tools/build/raftline.mjs', function () {
       expect(stderr).to.contain('installing packages').and.match(BUILD_MESSAGE);
     });
 
-    it('an edit is built under npx, and not for a linked command @newest', async () => {
+    it('an edit is built under npx, and not for a linked command @newest-npm', async () => {
       expect((await npx()).stderr).to.match(BUILD_MESSAGE);
       write('bin/raftline.ts', "console.log('second');\n");
       expect(await run('bin/launcher.cjs')).to.deep.equal({ stdout: 'first\n', stderr: '' });
@@ -664,7 +664,7 @@ long.describe('tools/build/raftline.mjs', function () {
       expect(await script.exit, script.output).to.equal(0);
     });
 
-    it('npx mocha builds, and runs a TypeScript file or all tests but the long ones @newest', () => {
+    it('npx mocha builds, and runs a TypeScript file or all tests but the long ones @newest-npm', () => {
       write(
         'test/quick/c.test.ts',
         "import { slow } from '../shared/long.ts';\nslow.it('runs', () => {});\n",
@@ -705,7 +705,7 @@ long.describe('tools/build/raftline.mjs', function () {
 });
 
 long.describe("this clone's test files", () => {
-  it('all load through require, as npx mocha loads them @newest', () => {
+  it('all load through require, as npx mocha loads them @newest-npm', () => {
     const mocha = join(root, 'node_modules/mocha/bin/mocha.js');
     // Naming a compiled file skips the build, which must not run beside other tests.
     const args = [mocha, '--dry-run', 'test', 'dist/test/shared/long.js'];

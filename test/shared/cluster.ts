@@ -119,7 +119,7 @@ export async function eventually(
 ): Promise<void> {
   const { clock } = currentPlatform();
   let pollIntervalMs = 10;
-  for (const deadline = clock.now() + timeoutMs; !(await condition()); ) {
+  for (const deadline = clock.now() + timeoutMs; !(await condition());) {
     if (clock.now() >= deadline) {
       const description = typeof label === 'string' ? label : label();
       throw new Error(`timed out after ${timeoutMs} ms, waiting until ${description}`);

@@ -43,7 +43,7 @@ function describeOrigin({ kind, frames }: Origin, finding: string): string {
 /** Waits for the resources of a file to end, and returns those that do not. */
 async function leftBehind(isOwner: (file: string | undefined) => boolean): Promise<Origin[]> {
   const startedAt = performance.now();
-  for (let polledAt = startedAt; ; ) {
+  for (let polledAt = startedAt; ;) {
     const open = tracker.open(isOwner).filter(({ frames }) => !FILE_CLOSING_FRAME.test(frames.join()));
     if (open.length === 0 || polledAt - startedAt > GRACE_MS) return open;
     polledAt = performance.now();

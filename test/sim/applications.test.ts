@@ -60,7 +60,7 @@ describe('simulated applications', () => {
     }
   });
 
-  long.it('equal seeds give identical traces, also in another process @only-newest', async function () {
+  long.it('equal seeds give identical traces, also in another process', async function () {
     this.timeout(300_000);
     const seeds = [1, 2, 3, 4];
     let traces = '';

@@ -82,30 +82,27 @@ describe('the store compared with a reference model', () => {
     },
   );
 
-  long.it('the store agrees with the model for values of up to 1 MB @only-newest', () => {
+  long.it('the store agrees with the model for values of up to 1 MB', () => {
     compareWithModel({ seed: 21, length: 200, largeShare: 0.15 });
   });
 
-  long.it('the store agrees with the model for ranges with hundreds of keys @only-newest', () => {
+  long.it('the store agrees with the model for ranges with hundreds of keys', () => {
     compareWithModel({ seed: 24, length: 80, bulkShare: 0.15 });
   });
 
-  long.it('the store agrees with the model for ranges with thousands of keys @only-newest', () => {
+  long.it('the store agrees with the model for ranges with thousands of keys', () => {
     compareWithModel({ seed: 22, length: 200, bulkShare: 0.5 });
   });
 
-  long.it(
-    'the store agrees with the model for transactions that reach the work limits @only-newest',
-    function () {
-      this.timeout(300_000);
-      let missing = [`TOO_LARGE ${2 ** 21}`, `TOO_LARGE ${2 ** 32}`];
-      for (let seed = 24; missing.length > 0 && seed <= 30; seed += 1) {
-        const codes = compareWithModel({ seed, length: 150, heavyShare: 0.08 });
-        missing = missing.filter(code => !codes.has(code));
-      }
-      expect(missing).to.deep.equal([]);
-    },
-  );
+  long.it('the store agrees with the model for transactions that reach the work limits', function () {
+    this.timeout(300_000);
+    let missing = [`TOO_LARGE ${2 ** 21}`, `TOO_LARGE ${2 ** 32}`];
+    for (let seed = 24; missing.length > 0 && seed <= 30; seed += 1) {
+      const codes = compareWithModel({ seed, length: 150, heavyShare: 0.08 });
+      missing = missing.filter(code => !codes.has(code));
+    }
+    expect(missing).to.deep.equal([]);
+  });
 
   it('a trial gives a key with a TTL the lease that it would get, and grants none', () => {
     const { model } = startLog({ seed: 1, length: 0 });
@@ -117,7 +114,7 @@ describe('the store compared with a reference model', () => {
     expect(model.nextLeaseId()).to.equal(1);
   });
 
-  long.it('the store agrees with the model for additional random seeds @only-newest', function () {
+  long.it('the store agrees with the model for additional random seeds', function () {
     this.timeout(300_000);
     for (let seed = 100; seed < 110; seed += 1) compareWithModel({ seed, length: 2_000 });
     for (let seed = 200; seed < 202; seed += 1) {

@@ -95,19 +95,16 @@ describe('replaying a log across snapshots', () => {
     );
   }
 
-  long.it('replies and state do not depend on snapshots or local settings in a long log @only-newest', () => {
+  long.it('replies and state do not depend on snapshots or local settings in a long log', () => {
     compareReplays({ seed: 41, length: 3_000 });
   });
 
-  long.it(
-    'replies and state do not depend on snapshots or local settings with large values @only-newest',
-    () => {
-      compareReplays({ seed: 42, length: 150, largeShare: 0.08 });
-    },
-  );
+  long.it('replies and state do not depend on snapshots or local settings with large values', () => {
+    compareReplays({ seed: 42, length: 150, largeShare: 0.08 });
+  });
 
   long.it(
-    'replies and state do not depend on snapshots or local settings for additional random seeds @only-newest',
+    'replies and state do not depend on snapshots or local settings for additional random seeds',
     function () {
       this.timeout(300_000);
       for (let seed = 300; seed < 308; seed += 1)

@@ -27,7 +27,7 @@ describe('scenarios in the simulator', () => {
   }
 });
 
-long.describe('scenarios of whole nodes @only-newest', () => {
+long.describe('scenarios of whole nodes', () => {
   for (const name of Object.keys(WHOLE_NODE_SCENARIOS))
     it(name, async () => {
       expect((await playAnyScenario(name))?.message).to.equal(undefined);

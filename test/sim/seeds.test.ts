@@ -13,7 +13,7 @@ const SEED_COUNT = RUNS_FULL_TESTS ? Math.max(60, MAX_SEARCHED_SEEDS) : 24;
 /** The most simulated seconds of fault injection per seed. */
 const FAULT_SECONDS = 60;
 
-describe('random simulations @only-newest', () => {
+describe('random simulations', () => {
   long.it('simulated clusters keep every invariant through random faults, and recover', async function () {
     // The workers yield the CPU to other tests, so their total time means nothing. The pool ends a seed that hangs.
     this.timeout(0).slow(60_000);

@@ -26,7 +26,7 @@ function closeAll(): void {
 
 async function readAll(socket: Socket): Promise<Buffer> {
   const chunks: Buffer[] = [];
-  socket.on('data', chunk => chunks.push(chunk));
+  socket.on('data', (chunk: Buffer) => chunks.push(chunk));
   await once(socket, 'end');
   return Buffer.concat(chunks);
 }

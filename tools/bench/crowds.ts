@@ -62,7 +62,7 @@ export function measureLeases(directory: string, count: number): Promise<number>
       await grantBatch(Math.max(1, Math.round((expiresAt - performance.now()) / 1_000)));
     const { keys: initialKeys } = await client.status();
     let maxLatencyMs = 0;
-    for (let keys = initialKeys; keys > 1; ) {
+    for (let keys = initialKeys; keys > 1;) {
       const sentAt = performance.now();
       await client.set('/other', 'v');
       const elapsedMs = performance.now() - sentAt;

@@ -78,7 +78,7 @@ class LineCaller {
     this.#lineCount = count;
     this.#lineSize = ring.length / (2 * count);
     this.#nextLineIndex = first % count;
-    socket.on('data', chunk => this.#onData(chunk));
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
     socket.on('close', () => {
       this.failure ??= 'the server closed a connection';
       this.#onReady();
@@ -139,7 +139,7 @@ class LineCaller {
   }
 
   #recordReplies(count: number, now: number): void {
-    for (let remaining = count; remaining > 0; ) {
+    for (let remaining = count; remaining > 0;) {
       const batch = this.#pending[this.#oldestPendingIndex];
       if (batch === undefined) throw new Error('more replies than requests');
       const settled = Math.min(remaining, batch.count);

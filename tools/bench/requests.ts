@@ -42,12 +42,7 @@ export function deletionLines(size: number): string[] {
  * grpc-go.
  */
 export type ClientKind =
-  | 'lines'
-  | 'raftline'
-  | 'sessionless'
-  | 'grpc'
-  | 'etcd3'
-  | (typeof GO_CLIENT_KINDS)[number];
+  'lines' | 'raftline' | 'sessionless' | 'grpc' | 'etcd3' | (typeof GO_CLIENT_KINDS)[number];
 export const GO_CLIENT_KINDS = ['etcd-go', 'grpc-go-native', 'grpc-go-etcd'] as const;
 
 export interface Task {
@@ -149,9 +144,7 @@ export interface FleetResult {
 
 /** A command for a load generator: run a measurement, write all keys for the reads that follow, or drive a fleet. */
 export type GeneratorCommand =
-  | { readonly run: Task }
-  | { readonly prepare: Task }
-  | { readonly fleet: FleetTask };
+  { readonly run: Task } | { readonly prepare: Task } | { readonly fleet: FleetTask };
 
 export type GeneratorReply = { readonly seen?: LoadResult | FleetResult } | { readonly error: string };
 

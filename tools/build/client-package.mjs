@@ -132,10 +132,10 @@ function optionalRequireOf(literal) {
 
 /**
  * Packages that are only imported dynamically (gRPC and age) become optional peer dependencies.
- * @param {Record<'version' | 'license' | 'type', string> & Record<'exports' | 'dependencies', Record<string, unknown>>} manifest
+ * @param {Record<'version' | 'license' | 'type', string> & Record<'engines' | 'exports' | 'dependencies', Record<string, unknown>>} manifest
  * @param {{ needed: string[], onDemand: string[] }} packages
  */
-function manifestOf({ version, license, type, exports, dependencies }, { needed, onDemand }) {
+function manifestOf({ version, license, type, engines, exports, dependencies }, { needed, onDemand }) {
   const optional = onDemand.filter(name => !needed.includes(name) && !UNDECLARED_PACKAGES.includes(name));
   return {
     name: NAME,
@@ -143,8 +143,7 @@ function manifestOf({ version, license, type, exports, dependencies }, { needed,
     description: 'The client library of raftline, a Raft-replicated configuration store',
     license,
     type,
-    // Wider than the program's range, since the library's modules do not `require` ES modules.
-    engines: { node: '>=20.19' },
+    engines,
     exports: { '.': exports['.'], './package.json': './package.json' },
     types: `./${ENTRY}.d.ts`,
     dependencies: Object.fromEntries(needed.map(name => [name, dependencies[name]])),

@@ -19,7 +19,7 @@ async function emit(options, finish) {
   const { outputFiles, metafile } = await build({
     absWorkingDir: root,
     platform: 'node',
-    target: 'node20.19',
+    target: 'node26',
     logLevel: 'error',
     ...options,
     write: false,

@@ -11,14 +11,8 @@ import { isInstalled, rejectInstallWithoutProgram } from './install.mjs';
 import { at, codeOf, exitOnFailure, fail, isWindows, log, npm, root, run, tool } from './shell.mjs';
 import { selectsTests, splitArguments, test } from './tests.mjs';
 
-const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-if (major < 20 || (major === 20 && minor < 19)) {
-  fail(
-    `needs Node 20.19 or newer, and this is ${process.versions.node}: see https://nodejs.org, or nvm install 20`,
-  );
-}
-if (major === 21 || (major === 22 && minor < 12))
-  log(`Node.js ${process.versions.node} cannot run the tests, certs or secrets: upgrade to 22.12 or later`);
+if (Number.parseInt(process.versions.node, 10) < 26)
+  fail(`needs Node.js 26 or later, and this is ${process.versions.node}: see https://nodejs.org`);
 
 /** @typedef {import('./build.mjs').Target} Target */
 /** @type {Target[]} */

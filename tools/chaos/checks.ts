@@ -124,7 +124,7 @@ export async function checkInsertions(
   send: (request: LineRequest) => Promise<Reply | undefined>,
 ): Promise<void> {
   const found = new Map<string, { value: string; mod: number; version: number }>();
-  for (let after: string | null = ''; after !== null; ) {
+  for (let after: string | null = ''; after !== null;) {
     const page = await send({
       op: 'list',
       prefix: INSERTED_PREFIX,

@@ -238,7 +238,7 @@ async function retryUntilReply(
   request: LineRequest,
   node?: NodeProcess,
 ): Promise<RequestOutcome> {
-  for (const deadline = performance.now() + 20_000; ; ) {
+  for (const deadline = performance.now() + 20_000; ;) {
     const reply = await connection.request(request);
     const shouldRetry =
       typeof reply === 'string' ? reply === 'unsent' : !reply.ok && reply.error?.retry === true;
@@ -282,7 +282,7 @@ async function prepareNearlyFull({ stage }: CrashOptions, path: string): Promise
   const votePath = join(path, 'vote.ndjson');
   const lines = readFileSync(votePath, 'utf8').trimEnd().split('\n');
   let { term } = JSON.parse(lines.at(-1)?.slice(9) ?? '') as { term: number };
-  for (let size = statSync(votePath).size; ; ) {
+  for (let size = statSync(votePath).size; ;) {
     term += 1;
     const line = `${encodeRecord({ term, vote: 'n1' })}\n`;
     size += line.length;

@@ -27,7 +27,7 @@ export function repeater(options: ClientOptions): WorkloadClient {
   /** Retries a request until it gets a final reply. At shutdown, gives up early if no attempt can have been applied. */
   const retryUntilReply = async (line: LineRequest): Promise<RequestOutcome> => {
     let mayHaveBeenApplied = false;
-    for (const deadline = performance.now() + RETRY_TIMEOUT_MS; ; ) {
+    for (const deadline = performance.now() + RETRY_TIMEOUT_MS; ;) {
       const reply = await connection.request(line);
       history.countOutcome(line.op === 'session' ? 'session' : 'once', reply);
       if (typeof reply !== 'string' && (reply.ok || reply.error?.retry !== true)) return reply;

@@ -34,7 +34,7 @@ export function drawSchedule({ seed, length, ids, kinds }: ScheduleOptions): Epi
     if (remainingKinds.length === 0) remainingKinds = rng.shuffled(kinds);
     return remainingKinds.pop() as FaultKind;
   };
-  for (let remainingMs = length; remainingMs > 0; ) {
+  for (let remainingMs = length; remainingMs > 0;) {
     const count = rng.pick([1, 1, 2, 2, 3]);
     const faults = Array.from({ length: count }, (): ScheduledFault => {
       const kind = drawKind();

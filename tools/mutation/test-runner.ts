@@ -22,7 +22,7 @@ export class TestRunner {
 
   async judge(mutant: number, coveringTests: readonly Profile[]): Promise<Verdict> {
     if (coveringTests.length === 0) return 'unreached';
-    for (let tests = this.#promoteLastKiller(coveringTests); tests.length > 0; ) {
+    for (let tests = this.#promoteLastKiller(coveringTests); tests.length > 0;) {
       const { outcome, position } = await this.#thread.run({ mutant, tests: tests.map(runOf) });
       const test = tests[position];
       if (outcome === 'passed' || test === undefined) break;

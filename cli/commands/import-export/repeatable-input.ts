@@ -67,7 +67,7 @@ async function openUnlinkedTempFile(): Promise<FileHandle> {
 
 /** Reads the whole file without a stream, which would close the handle and prevent rereading. */
 async function* readChunks(file: FileHandle): AsyncGenerator<Buffer> {
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const { bytesRead, buffer } = await file.read(
       Buffer.allocUnsafe(READ_CHUNK_BYTES),
       0,

@@ -408,9 +408,9 @@ function assertValidKey(targetKey: string, mapping: PrefixMapping): void {
 async function* batchUpdates(
   updates: AsyncGenerator<SourceUpdate, void, void>,
 ): AsyncGenerator<SourceUpdate[]> {
-  for (let next = updates.next(); ; ) {
+  for (let next = updates.next(); ;) {
     const group: SourceUpdate[] = [];
-    for (let result: Awaited<typeof next> | undefined = await next; result !== undefined; ) {
+    for (let result: Awaited<typeof next> | undefined = await next; result !== undefined;) {
       if (result.done) return;
       group.push(result.value);
       next = updates.next();

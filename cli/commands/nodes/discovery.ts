@@ -218,7 +218,7 @@ export class Registry {
     onProgress: (count: number) => void,
     signal: AbortSignal,
   ): Promise<RegisteredNode[]> {
-    for (let previousCount = -1; ; ) {
+    for (let previousCount = -1; ;) {
       const nodes = await this.listNodes();
       if (nodes.length >= size) return nodes.slice(0, size);
       if (nodes.length !== previousCount) onProgress(nodes.length);

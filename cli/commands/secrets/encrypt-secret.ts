@@ -170,7 +170,7 @@ function placeOf(key: string, { prefix, file }: Layer, root: ConfigNode | undefi
   const segments = key.slice(prefix.length).split(format === 'properties' ? /[./]/ : '/');
   if (!TYPED_FORMATS.includes(format)) return segments;
   const place: (string | number)[] = [];
-  for (let node = root; segments.length > 0; ) {
+  for (let node = root; segments.length > 0;) {
     // A name may contain slashes, and then takes several segments.
     const names = node instanceof Map ? [...node.keys()] : [];
     const rest = `${segments.join('/')}/`;

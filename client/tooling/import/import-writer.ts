@@ -119,7 +119,7 @@ export class ImportWriter {
 
   /** Resolves with whether it has read all changes. */
   async #readHead(): Promise<boolean> {
-    for (let chars = 0; chars <= LARGE_LIMITS.line && this.#head.length <= MAX_WRITES_PER_REVISION; ) {
+    for (let chars = 0; chars <= LARGE_LIMITS.line && this.#head.length <= MAX_WRITES_PER_REVISION;) {
       const { done, value: change } = await this.writes.sets.next();
       if (done) return true;
       this.#head.push(change);

@@ -92,7 +92,7 @@ async function readRanges(
   const entries: Entry[] = [];
   let chars = 0;
   let rev: number | undefined;
-  for (let key = unread[0]?.key; key !== undefined; ) {
+  for (let key = unread[0]?.key; key !== undefined;) {
     const page = await context.request('range', { key, to }, {}).catch(ignoreUnsupported);
     if (page === undefined) return undefined;
     rev ??= page.rev;

@@ -96,7 +96,7 @@ async function loadEntries(
   const keys = written.map(({ key }) => key);
   const entries = new Map<string, Version>();
   const basePolicies: ListedPolicy[] = [];
-  for (const asked = new Set<string>(); ; ) {
+  for (const asked = new Set<string>(); ;) {
     const overridden = keysInBases(keys, entries);
     const unread = [...keysAround([...keys, ...overridden], entries)].filter(key => !asked.has(key));
     if (unread.length === 0) return { entries, basePolicies };

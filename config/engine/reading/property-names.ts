@@ -191,7 +191,7 @@ function textOf(node: ConfigNode): string {
 
 export function nameOf(path: readonly (string | number)[], isPlain: PlainPathTest = () => true): string {
   let name = '';
-  for (let start = 0; start < path.length; ) {
+  for (let start = 0; start < path.length;) {
     const words = quotedWordsAt(path, start);
     if (words.length > 0 && isPlain(words.join('/'))) {
       name += `${start === 0 ? '' : '.'}${words.join('.')}`;

@@ -50,7 +50,7 @@ export function without(ids: readonly string[], ...excluded: string[]): string[]
 /** Repeats a scenario until it has reached the situation that it aims at `count` times, or gives up. */
 export async function repeat(count: number, attempt: (round: number) => Promise<boolean>): Promise<void> {
   const deadline = new Deadline(ATTEMPTS_BUDGET_MS);
-  for (let reached = 0, missed = 0; reached < count && missed < MAX_MISSED_ATTEMPTS; ) {
+  for (let reached = 0, missed = 0; reached < count && missed < MAX_MISSED_ATTEMPTS;) {
     if (await attempt(reached + missed + 1)) reached += 1;
     else missed += 1;
     if (deadline.remainingMs === 0) return;

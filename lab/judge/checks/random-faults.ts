@@ -31,7 +31,7 @@ export const RANDOM_FAULTS: Check = {
   async run(context) {
     const { cluster, clients, rng, soakMs = 1 } = context;
     // Only the pauses between faults count as time, so that a seed gives the same schedule on every machine.
-    for (let elapsedMs = 0; elapsedMs < soakMs; ) {
+    for (let elapsedMs = 0; elapsedMs < soakMs;) {
       await clients.underLoad(rng, 0.5, async () => {
         for (let count = 0; count < FAULTS_PER_ROUND; count += 1) {
           await injectRandomFault(context);

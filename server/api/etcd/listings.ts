@@ -43,7 +43,7 @@ async function readPages<Item, Cursor>(
   maxItems: number,
 ): Promise<Listing<Item> | undefined> {
   const items: Item[] = [];
-  for (let cursor: Cursor | null = null; items.length <= maxItems; ) {
+  for (let cursor: Cursor | null = null; items.length <= maxItems;) {
     if (items.length > 0 && !hasRoom())
       throw new EtcdError('UNAVAILABLE', 'this node has no memory left for such a long list');
     const page = await readPage(cursor, call);

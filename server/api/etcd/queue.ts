@@ -150,7 +150,7 @@ export class WaitQueue {
     events: KeyEvents,
     send: Send,
   ): Promise<number> {
-    for (let isWatchingOwnKey = false; ; ) {
+    for (let isWatchingOwnKey = false; ;) {
       const newestKeyOptions = { by: 'create', desc: true, limit: 1, only: 'keys' } as const;
       const predecessorQuery = { ...this.#keyRange, ...newestKeyOptions, maxCreate: create - 1 };
       const [ownKey, { rev, entries }] = await retryWhileLeaderless(this.#node.clock, events, () =>

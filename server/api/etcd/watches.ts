@@ -179,7 +179,7 @@ class WatchStream extends Receiver {
 
   /** If `startRev` is in the future, watches from the next revision instead. If rate-limited, waits and retries. */
   async #startWatch(watched: WatchedRange['watched'], prev: boolean, startRev: number): Promise<Success> {
-    for (let from = startRev; ; ) {
+    for (let from = startRev; ;) {
       try {
         // Built incrementally: V8 would create a hidden class for each object that starts with a spread.
         const request: Writable<RequestOf<'watch'>> = { op: 'watch', prev, ...watched };

@@ -31,9 +31,7 @@ const STATUS_TIMEOUT_MS = 1_500;
 const DEADLINE_MARGIN_MS = 250;
 
 export type MembershipRequest =
-  | RequestOf<'add-learner'>
-  | RequestOf<'change-membership'>
-  | RequestOf<'remove-node'>;
+  RequestOf<'add-learner'> | RequestOf<'change-membership'> | RequestOf<'remove-node'>;
 
 /**
  * Requests a node's `status`. Fails with NODE_UNREACHABLE after `timeout` milliseconds. A node of `cluster` that denies

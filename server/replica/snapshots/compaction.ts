@@ -331,7 +331,7 @@ export class Compaction {
     const chunks: InstallSnapshot[] = [];
     // A chunk has whole records, so a large value makes it several times as long.
     const maxBytes = THRESHOLDS.snapshotChunksPerCycle * this.#limits.chunkBytes;
-    for (let nextOffset = offset; ; ) {
+    for (let nextOffset = offset; ;) {
       const result = this.#snapshots.readChunk({ index, term }, nextOffset, this.#limits.chunkBytes);
       if (result === undefined) {
         this.#core.onSnapshotCorrupt({ index, term });

@@ -110,7 +110,7 @@ describe(
 
     for (let seed = FIRST_SEED; seed <= LAST_SEED; seed += 1)
       long.it(
-        `seed ${seed}: after a success without a warning, readers agree and no secret is harmed @only-newest`,
+        `seed ${seed}: after a success without a warning, readers agree and no secret is harmed`,
         async () => {
           const team = new Team(cluster, new Rng(seed));
           await runSeed(team, CHANGES_PER_SEED, coverage).catch(error => {

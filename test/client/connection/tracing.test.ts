@@ -11,7 +11,7 @@ import { failureOf } from '../../shared/scripted-server.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
-const channel = tracingChannel<unknown, RequestTrace>('raftline:request');
+const channel = tracingChannel<RequestTrace>('raftline:request');
 const caller = new AsyncLocalStorage<string>();
 
 /** Records the events of the channel during each test of the suite. */

@@ -28,7 +28,7 @@ describe('the pattern of a schema', () => {
   slow.it(
     'a repeated Unicode property gets no table for each repetition, and keeps its size and meaning',
     () => {
-      const source = String.raw`^[\p{L}\p{N} _-]{1,490}$`;
+      const source = String.raw`^[\p{L}\p{N} _-]{1,400}$`;
       const plain = RE2JS.compile(source);
       const linear = compileLinear(source);
       expect(plain.re2()).to.have.property('onepass').that.is.an('object');
@@ -36,7 +36,7 @@ describe('the pattern of a schema', () => {
       expect(linear?.size).to.equal(plain.programSize());
       const pattern = new Pattern(source);
       expect(
-        ['Аня 1', '', 'a!', '!a', 'a'.repeat(491)].filter(text => pattern.test(text, new Meter())),
+        ['Аня 1', '', 'a!', '!a', 'a'.repeat(401)].filter(text => pattern.test(text, new Meter())),
       ).to.eql(['Аня 1']);
     },
   );

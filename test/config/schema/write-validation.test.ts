@@ -146,9 +146,9 @@ describe('the validation of one key', function () {
     expect(['ann', 'admin'].map(value => ruleOf(rules, 'name', value))).to.deep.equal(['valid', 'pattern']);
   });
 
-  it('rejects a value that makes the validator throw', () => {
+  it('compares an object that has a valueOf like any other', () => {
     const objects = policyWith(property({ const: { b: 1 } }));
-    expect(ruleOf(objects, 'a', '{"valueOf":1}')).to.equal('limit');
+    expect(ruleOf(objects, 'a', '{"valueOf":1}')).to.equal('const');
   });
 
   it('a name with slashes also applies inside a JSON object at one of its parents', () => {

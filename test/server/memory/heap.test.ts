@@ -16,7 +16,7 @@ const PRELUDE = `
     globalThis.held = Array.from({ length: 4 * mebibytes }, () => Array(32_768).fill(0));
   }`;
 
-long.describe('the room in a heap of 128 MiB @newest', () => {
+long.describe('the room in a heap of 128 MiB', () => {
   function outputOf(script: string): string {
     const options = ['--max-old-space-size=128', '--input-type=module', '-e', PRELUDE + script];
     const { status, stdout, stderr } = spawnSync(process.execPath, options, { encoding: 'utf8' });

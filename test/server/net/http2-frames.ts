@@ -84,7 +84,7 @@ export const randomBytes = (random: Random, size: number): Buffer =>
 /** Cuts bytes at random positions, into chunks of up to `maxSize` bytes. */
 export function split(random: Random, bytes: Buffer, maxSize: number): Buffer[] {
   const chunks: Buffer[] = [];
-  for (let start = 0; start < bytes.length; ) {
+  for (let start = 0; start < bytes.length;) {
     const end = start + 1 + random.below(maxSize);
     chunks.push(bytes.subarray(start, end));
     start = end;
@@ -164,7 +164,7 @@ export class FrameClient {
     for (const chunk of chunks) this.socket.push(chunk);
     await yieldToEventLoop(currentPlatform().clock);
     const frames: Frame[] = [];
-    for (let bytes = this.#output; bytes.length > 0; ) {
+    for (let bytes = this.#output; bytes.length > 0;) {
       const end = 9 + bytes.readUIntBE(0, 3);
       if (end > bytes.length) throw new Error('the server sent a truncated frame');
       const [type = 0, flags = 0] = bytes.subarray(3);

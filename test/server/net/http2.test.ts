@@ -103,7 +103,7 @@ describe(
       const parts: Buffer[] = [];
       let trailers = {};
       stream
-        .on('data', part => parts.push(part))
+        .on('data', (part: Buffer) => parts.push(part))
         .on('trailers', found => {
           trailers = found;
         });
@@ -268,7 +268,7 @@ describe(
 
       beforeEach(() => {
         received = Buffer.alloc(0);
-        socket = dial(address()).on('data', bytes => {
+        socket = dial(address()).on('data', (bytes: Buffer) => {
           received = Buffer.concat([received, bytes]);
         });
         socket.write(PREFACE);

@@ -74,7 +74,7 @@ describe('splitting received bytes into lines', () => {
       for (let time = 0; time < 300; time += 1) {
         const bytes = Buffer.from(random.text(['a', 'é', '\u{1f600}', '\n', '\r', ' '], 200));
         const packets: Buffer[] = [];
-        for (let index = 0; index < bytes.length; ) {
+        for (let index = 0; index < bytes.length;) {
           const to = index + 1 + random.below(20);
           packets.push(bytes.subarray(index, to));
           index = to;

@@ -113,7 +113,7 @@ full.describe('concurrent requests with very many parts', function () {
     const client = await node.lines();
     const { lease } = await client.request({ op: 'grant', ttl: 600 });
     const value = 'x'.repeat(1_000_000);
-    for (let count = 0; (await client.request({ op: 'set', key: `/${count}`, value })).ok; ) count += 1;
+    for (let count = 0; (await client.request({ op: 'set', key: `/${count}`, value })).ok;) count += 1;
     const renewal = { op: 'renew', timeout: TIMEOUT_MS, leases: Array(1_000).fill(lease) };
     const countFailures = async () => {
       const renewer = await node.lines();

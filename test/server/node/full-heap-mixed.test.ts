@@ -44,7 +44,7 @@ long.describe('a leader and a learner that mixed writes fill up', function () {
 
   for (const heap of [128, 512])
     (heap === 128 ? long : full).it(
-      `a full heap of ${heap} MiB survives a backup, a snapshot install, restarts and removals @newest`,
+      `a full heap of ${heap} MiB survives a backup, a snapshot install, restarts and removals`,
       async () => {
         await start(heap, 2, ['--tail-entries', '1', '--catch-up-bytes', '1']);
         const { id, address } = cluster.node('n2');

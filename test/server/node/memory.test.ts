@@ -14,7 +14,7 @@ import { full, long } from '../../shared/long.ts';
 const HEAP_MEGABYTES = 80;
 const VALUE = 'x'.repeat(400_000);
 
-describe('the memory limit for the data of a node @newest', () => {
+describe('the memory limit for the data of a node', () => {
   /** The memory limit in MiB that a process with these flags detects. */
   function heapLimitWith(...flags: string[]): number {
     const heap = new URL('../../../server/memory/heap.js', import.meta.url);

@@ -109,7 +109,7 @@ describe('pagination of changes', () => {
   /** Each page as the keys and names in it, followed by its cursor. */
   function pagesOf(store: Store, query: object): string[] {
     const pages: string[] = [];
-    for (let after: string | null | undefined; after !== null; ) {
+    for (let after: string | null | undefined; after !== null;) {
       const { changes, next } = read(store, { op: 'changes', ...query, after });
       pages.push(
         [...changes.map(({ key, name }: Record<string, string>) => key ?? name), next].join(' ').trim(),

@@ -38,7 +38,7 @@ class TimedStore {
   /** All pages together. */
   list(query: Query = {}, login?: number): Item[] {
     const items: Item[] = [];
-    for (let after: unknown; after !== null; ) {
+    for (let after: unknown; after !== null;) {
       const page = this.page({ ...query, ...(after !== undefined && { after }) }, login);
       items.push(...page.changes);
       after = page.next;

@@ -227,7 +227,7 @@ export function lists({ connect, uniquePrefix, exceptions }: Subject): void {
 /** The keys of each page, following `next` to its end; no reply may be over 1 MiB. */
 async function listAllPages(client: LineClient, query: object): Promise<string[][]> {
   const pages: string[][] = [];
-  for (let next: string | null = ''; next !== null; ) {
+  for (let next: string | null = ''; next !== null;) {
     client.send({ op: 'list', ...query, ...(next === '' ? {} : { after: next }) });
     const line = await client.readLine();
     expect(Buffer.byteLength(line)).to.be.at.most(1_048_576);

@@ -1,4 +1,4 @@
 import { full } from '../../shared/long.ts';
 import { testPlantedBugs } from './planted-bugs.ts';
 
-full.describe('a seed of World catches a planted bug @only-newest', () => testPlantedBugs('world seeds'));
+full.describe('a seed of World catches a planted bug', () => testPlantedBugs('world seeds'));

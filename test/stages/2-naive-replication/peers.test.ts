@@ -18,7 +18,7 @@ describe('the connections between small servers', () => {
     peers = new Peers({ stage: 2, id: 'n1', nodes, voters: ['n1'], data: '', listen });
     events = [];
     for (const event of ['up', 'down'] as const)
-      peers.on(event, (peer: string) => events.push(`${peer} ${event}`));
+      peers.on(event, (...[peer]) => events.push(`${peer} ${event}`));
   }
 
   /** Connects as n2, which sends one message and reads nothing. */

@@ -30,7 +30,7 @@ jobs:
           submodules: recursive
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm install --global --allow-remote=all "$TARBALL"
       - run: raftline apply --dry-run
         env:
@@ -51,7 +51,7 @@ jobs:
           submodules: recursive
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: npm install --global --allow-remote=all "$TARBALL"
       - run: raftline apply -m "$(git log -1 --format='%h %s')"
         env:

@@ -316,7 +316,7 @@ describe(
     ] as const;
     for (const [title, check, seeds] of properties) {
       slow.it(title, () => check(1));
-      long.it(`${title}, for ${seeds} seeds @only-newest`, async function () {
+      long.it(`${title}, for ${seeds} seeds`, async function () {
         this.timeout(600_000);
         for (let seed = 2; seed <= seeds; seed += 1) await check(seed);
       });

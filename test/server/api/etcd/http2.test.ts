@@ -30,7 +30,7 @@ describe(
 
     async function send(path: string, body: string, headers = {}): Promise<{ status: number; body: string }> {
       const stream = open(path, headers).end(body);
-      // Read from the start: on Node.js 24, a short reply is closed before a reader that follows `response` attaches.
+      // Read from the start: a short reply can be closed before a reader that follows `response` attaches.
       const [[response], reply] = await Promise.all([once(stream, 'response'), text(stream)]);
       return { status: response[':status'], body: reply };
     }
@@ -58,7 +58,7 @@ describe(
       const stream = open('/v3/watch');
       stream.write(JSON.stringify({ create_request: { key: base64('/watched') } }));
       const lines = createInterface({ input: stream })[Symbol.asyncIterator]();
-      const next = async () => JSON.parse((await lines.next()).value).result;
+      const next = async () => JSON.parse((await lines.next()).value ?? '').result;
       expect((await next()).created).to.equal(true);
       await cluster.request('n1', { op: 'set', key: '/watched', value: 'v' });
       expect((await next()).events[0].kv.value).to.equal(base64('v'));

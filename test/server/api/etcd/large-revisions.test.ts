@@ -55,7 +55,7 @@ long.describe(
       const lastKeys = { key: Buffer.from('/big/69'), rangeEnd: Buffer.from('/big/8'), prevKv: true };
       stream.create({ ...range, startRevision: rev, fragment: true }, { ...lastKeys, startRevision: rev });
       const messages: Any[][] = [[], []];
-      for (let laterCount = 0; laterCount < 2; ) {
+      for (let laterCount = 0; laterCount < 2;) {
         const message = await stream.next();
         expect(message.canceled).to.equal(undefined);
         if (message.created) continue;

@@ -22,7 +22,7 @@ describe(
         const stream = new WatchStream(cluster.etcdAddress(id));
         stream.create({ ...prefixRange('/w/'), startRevision: seenRev && seenRev + 1 });
         await stream.next();
-        for (const rev = await lastRev(); seenRev < rev; ) {
+        for (const rev = await lastRev(); seenRev < rev;) {
           const message = await stream.next();
           events.push(...message.events.map(({ kv }: Any) => `${kv.modRevision} ${kv.key}`));
           seenRev = message.rev;

@@ -142,7 +142,7 @@ describe(
       const received: Record<number, number[]> = { 1: [], 2: [], 3: [] };
       /** Counts events and `created` responses, since a message can have several events. */
       const take = async (count: number) => {
-        for (let remaining = count; remaining > 0; ) {
+        for (let remaining = count; remaining > 0;) {
           const { watchId, events = [] } = await stream.next();
           remaining -= Math.max(1, events.length);
           received[watchId]?.push(...events.map(({ kv }: Any) => kv.modRevision - first));
@@ -242,7 +242,7 @@ describe(
         const { rev } = await cluster.request('n1', { op: 'remove', prefix: '/many/' });
         await set('/many/1');
         const messages: Any[][] = [[], [], []];
-        for (let laterCount = 0; laterCount < 3; ) {
+        for (let laterCount = 0; laterCount < 3;) {
           const message = await stream.next();
           if (message.rev === rev) messages[message.watchId ?? 0]?.push(message);
           else laterCount += 1;

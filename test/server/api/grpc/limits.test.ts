@@ -214,7 +214,7 @@ slow.describe(
         throw broken;
       };
       Object.defineProperty(server, 'peers', { value: { accept } });
-      const uncaught: Error[] = [];
+      const uncaught: unknown[] = [];
       process.setUncaughtExceptionCaptureCallback(error => uncaught.push(error));
       call(CONVERSE_METHOD.path, framed(CONVERSE_METHOD.requestSerialize({ messages: [{ greeting: {} }] })));
       await settle().finally(() => process.setUncaughtExceptionCaptureCallback(null));

@@ -245,7 +245,7 @@ async function readBatch(
   outcomeCounts: Map<string, number>,
 ): Promise<boolean> {
   const count = (outcome: string) => outcomeCounts.set(outcome, (outcomeCounts.get(outcome) ?? 0) + 1);
-  for (let isClosing = false; ; ) {
+  for (let isClosing = false; ;) {
     let line: string;
     try {
       line = await client.readLine();

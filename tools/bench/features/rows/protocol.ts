@@ -20,7 +20,7 @@ function batchOf(store: Store, count: number, requestsOf: (index: number) => obj
 function pagesOf(store: Store, request: object, field: string, count: number, cursor = 'after'): Work {
   return async () => {
     let items = 0;
-    for (let next: unknown; next !== null; ) {
+    for (let next: unknown; next !== null;) {
       const [page] = await store.lines([{ ...request, [cursor]: next }]);
       items += page?.[field].length;
       next = page?.next;
