@@ -70,7 +70,7 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
   });
 
   full.it('a pattern that V8 cannot compile is too expensive, and is tried only twice', () => {
-    const output = outputOf(String.raw`
+    const output = outputOf(`
       const { mock } = await import('node:test');
       const spawned = mock.method(process.getBuiltinModule('node:child_process'), 'spawnSync').mock;
       const pattern = new Pattern('(?=a'.repeat(100_000) + ')'.repeat(100_000));
