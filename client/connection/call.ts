@@ -1,5 +1,4 @@
 import type { Clock } from '../../src/ports/clock.ts';
-import { LONG_STRING_LENGTH, stringifyLong } from '../../src/wire/json.ts';
 import { LARGE_LIMITS, LIMITS } from '../../src/wire/limits.ts';
 import { isMutating, OPS, type OpName } from '../../src/wire/ops.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
@@ -63,11 +62,10 @@ function encodeBody(op: string, fields: Fields): string {
     const reservedField = ['id', 'op', 'timeout'].find(name => fields[name] !== undefined);
     throw localError('BAD_REQUEST', `"${reservedField}" is a reserved field: the client sets it`, { op });
   }
-  const isLong = typeof fields.value === 'string' && fields.value.length >= LONG_STRING_LENGTH;
   const isLarge = fields.large === true;
   // Put `large` first, because a node looks for it at the start of a long line.
   const ordered = isLarge ? { large: true, ...fields } : fields;
-  const json = (isLong && stringifyLong(ordered)) || JSON.stringify(ordered);
+  const json = JSON.stringify(ordered);
   const limit = isLarge ? LARGE_LIMITS.line : LIMITS.line;
   if (isLongerThan(json, limit - MAX_ENVELOPE_BYTES - op.length)) {
     const message = `the request exceeds the maximum line length (${limit} bytes); split it up`;

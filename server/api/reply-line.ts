@@ -1,8 +1,5 @@
-import { quoteJson } from '../../src/wire/json.ts';
-import type { OpName } from '../../src/wire/ops.ts';
-import type { ReplyOf } from '../../src/wire/replies.ts';
 import type { RequestId } from '../../src/wire/reply.ts';
-import { encodeReply, type Outcome, type Success, startOfReply } from '../../src/wire/reply.ts';
+import { encodeReply, type Outcome, type Success } from '../../src/wire/reply.ts';
 import { bytesOfLine } from '../memory/off-heap-text.ts';
 import { type SharedReply, sharedReplyOf } from '../memory/shared-reply.ts';
 import type { SplitLine } from '../net/output.ts';
@@ -11,28 +8,13 @@ export type ReplyLine = string | SplitLine;
 
 /** A reply of this many characters does not wait on the heap. */
 const MIN_LONG_REPLY_LENGTH = 32_768;
-/** Every reply to a `get` has `ok`, `rev`, `key`, `value`, `create`, `mod` and `version`. */
-const PLAIN_GET_FIELDS = 7;
 
 /** Like `encodeReply`, but the replies to identical reads reuse one encoding of everything after `id` and `rev`. */
-export function encodeReplyLine(id: RequestId | undefined, outcome: Outcome, op?: OpName): ReplyLine {
+export function encodeReplyLine(id: RequestId | undefined, outcome: Outcome): ReplyLine {
   const shared = sharedReplyOf(outcome);
   if (shared !== undefined) return new SharedLine(id, outcome as Success, shared);
-  const text = op === 'get' && isPlainGet(outcome) ? encodeGet(id, outcome) : encodeReply(id, outcome);
+  const text = encodeReply(id, outcome);
   return text.length < MIN_LONG_REPLY_LENGTH ? text : lineOf(bytesOfLine(text));
-}
-
-function isPlainGet(outcome: Outcome): outcome is ReplyOf<'get'> {
-  return outcome.ok && Object.keys(outcome).length === PLAIN_GET_FIELDS;
-}
-
-/** A fast path of `encodeReply` for the most frequent reply (see docs/design/dependencies.md). */
-function encodeGet(
-  id: RequestId | undefined,
-  { rev, key, value, create, mod, version }: ReplyOf<'get'>,
-): string {
-  const head = `${startOfReply(id)}true,"rev":${rev},"key":${quoteJson(key)}`;
-  return `${head},"value":${value === null ? null : quoteJson(value)},"create":${create},"mod":${mod},"version":${version}}`;
 }
 
 function lineOf(tail: Buffer): SplitLine {

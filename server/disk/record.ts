@@ -1,14 +1,7 @@
 import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../../src/raft/log.ts';
-import {
-  appendFields,
-  hasLongValue,
-  isObject,
-  LONG_STRING_LENGTH,
-  parseJson,
-  stringifyLong,
-} from '../../src/wire/json.ts';
+import { hasLongValue, isObject, LONG_STRING_LENGTH, parseJson } from '../../src/wire/json.ts';
 import { bytesOfLine, decodeUtf8 } from '../memory/off-heap-text.ts';
 import {
   endOfRecord,
@@ -35,9 +28,9 @@ import { parseLong } from './long-record.ts';
  * `vote.ndjson`, `node.json` and the snapshots consist of the same records with other JSON.
  */
 
-/** Encodes a record, without its newline. `isLong` selects an encoder that is faster for long strings. */
-export function encodeRecord(content: unknown, isLong = false): string {
-  return withChecksum(isLong ? (stringifyLong(content) ?? '') : JSON.stringify(content));
+/** Encodes a record, without its newline. */
+export function encodeRecord(content: unknown): string {
+  return withChecksum(JSON.stringify(content));
 }
 
 function withChecksum(json: string): string {
@@ -94,7 +87,7 @@ export function encodeEntryLine(entry: Entry): string {
   const { index, term, bytes } = entry;
   entry.line ??=
     bytes === undefined
-      ? encodeRecord([index, term, entry.command], entry.size >= LONG_STRING_LENGTH)
+      ? encodeRecord([index, term, entry.command])
       : decodeUtf8(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length), 0, bytes.length - 1);
   return entry.line;
 }
@@ -108,12 +101,7 @@ export function encodeProposal(index: number, term: number, command: object): Pr
     const bytes = encodeLongRecord([index, term, command]);
     return { command, size: bytes.length - 1, line: undefined, bytes };
   }
-  // `set` is the most frequent command, and its fields are mostly strings, which `appendFields` writes faster.
-  const { op } = command as { readonly op?: string };
-  const json =
-    op === 'set'
-      ? `${appendFields(`[${index},${term},{"op":"set"`, command, 'op')}}]`
-      : JSON.stringify([index, term, command]);
+  const json = JSON.stringify([index, term, command]);
   // Measuring the whole line would first copy its parts into one string.
   return {
     command,
@@ -163,7 +151,7 @@ const CHECKSUM_PLACEHOLDER = ' '.repeat(PREFIX_LENGTH);
 
 /** A record with its newline. */
 function encodeLongRecord(content: unknown): Buffer {
-  const bytes = bytesOfLine(CHECKSUM_PLACEHOLDER + stringifyLong(content));
+  const bytes = bytesOfLine(CHECKSUM_PLACEHOLDER + JSON.stringify(content));
   writeChecksum(bytes, 0, bytes.length - 1);
   return bytes;
 }

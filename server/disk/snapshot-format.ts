@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { isConfiguration } from '../../src/raft/configuration.ts';
 import { isNonNegativeInteger, type Position } from '../../src/raft/log.ts';
-import { LONG_STRING_LENGTH, parseJson, stringifyLong } from '../../src/wire/json.ts';
+import { parseJson } from '../../src/wire/json.ts';
 import { admitWithoutMargin, isAboutToAbort } from '../memory/heap-too-small.ts';
 import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { type Heap, UNLIMITED_HEAP } from '../ports/memory.ts';
@@ -64,7 +64,7 @@ export class SnapshotSource implements SnapshotStream {
     block.clear();
     if (this.#finalHash !== undefined) return block.bytes;
     for (let content = this.#nextRecord(); content !== undefined; content = this.#nextRecord()) {
-      block.add(stringifyRecord(content));
+      block.add(JSON.stringify(content));
       this.#lineCount += 1;
       if (!isEnough(block.size)) continue;
       this.#hash.update(block.bytes);
@@ -86,14 +86,6 @@ export class SnapshotSource implements SnapshotStream {
     const format = isUnstartedImage(value) ? { format: level + 1, unstarted: true } : { format: level };
     return { ...format, ...this.#header };
   }
-}
-
-/** A key or an event with a long value takes a faster path. */
-function stringifyRecord(content: unknown): string {
-  const entry = Array.isArray(content) ? content : (content as { readonly set?: unknown }).set;
-  const value = Array.isArray(entry) ? entry[1] : undefined;
-  if (typeof value !== 'string' || value.length < LONG_STRING_LENGTH) return JSON.stringify(content);
-  return stringifyLong(content) ?? '';
 }
 
 /** Consumes the records of a snapshot. `ImageReader` is the usual implementation. */

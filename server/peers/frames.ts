@@ -1,4 +1,3 @@
-import { hasLongValue, stringifyLong } from '../../src/wire/json.ts';
 import type { Account } from '../memory/ledger.ts';
 import type { Frame } from '../ports/transport.ts';
 
@@ -11,8 +10,7 @@ export const MAX_PEER_MESSAGE_BYTES = 33_554_432;
 
 /** Serialises a frame without the final newline. The first line is the header, which counts the lines that follow. */
 export function frameText({ header, lines, text }: Frame): string {
-  if (lines.length === 0)
-    return hasLongValue(header.request ?? {}) ? (stringifyLong(header) ?? '') : JSON.stringify(header);
+  if (lines.length === 0) return JSON.stringify(header);
   return `${headerText(header, lines.length)}\n${text ?? lines.join('\n')}`;
 }
 

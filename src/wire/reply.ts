@@ -1,5 +1,4 @@
 import { type Failure, failure, RaftlineError } from './errors.ts';
-import { appendFields, quoteJson } from './json.ts';
 
 /** A client-chosen id that is echoed in the reply. */
 export type RequestId = string | number;
@@ -27,10 +26,5 @@ export function outcomeOfError(error: unknown): Outcome {
 
 /** Makes a reply line, without its newline. It starts with the `id` of the request, if there was one. */
 export function encodeReply(id: RequestId | null | undefined, outcome: Outcome): string {
-  return `${appendFields(startOfReply(id) + outcome.ok, outcome, 'ok')}}`;
-}
-
-/** A reply line up to the value of `ok`. */
-export function startOfReply(id: RequestId | null | undefined): string {
-  return id === undefined ? '{"ok":' : `{"id":${typeof id === 'string' ? quoteJson(id) : id},"ok":`;
+  return JSON.stringify(Object.assign({ id, ok: outcome.ok }, outcome));
 }

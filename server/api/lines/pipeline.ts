@@ -79,7 +79,7 @@ export class LineRequest implements Responder, ClientOrigin {
   #encodeReply(outcome: Outcome): ReplyLine {
     const { id, op } = this.request;
     try {
-      return encodeReplyLine(id, outcome, op);
+      return encodeReplyLine(id, outcome);
     } catch (error) {
       const message = `the reply cannot be written as JSON (${(error as Error).message}); request less data at a time`;
       return encodeReply(id, failed(failure('TOO_LARGE', message, { definite: !isMutating(op) })));
