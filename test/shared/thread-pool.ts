@@ -26,6 +26,7 @@ function holdWhileTransforming(prototype: Transform, holdClock: HoldClock): void
   const { _transform: transform, _read: read, push } = prototype;
   const transforming = new WeakSet<Transform>();
   const holdUntilIdle = (stream: Transform): void => {
+    if (stream.listenerCount('idle') > 0) return; // it holds the clock already
     const work = new Promise<void>(resolve => {
       const onIdle = (): void => {
         stream.off('idle', onIdle).off('close', onIdle);
