@@ -1,6 +1,5 @@
 /* The server that `env`, `register`, `lock` and `elect` wrap. Usage: server.js DIRECTORY FAILURE_FILE */
 import { appendFileSync, existsSync, rmSync, writeSync } from 'node:fs';
-import { createServer } from 'node:http';
 import { join } from 'node:path';
 
 const BURST_LINES = 1_000;
@@ -13,6 +12,8 @@ const socket = join(directory, 'socket');
 
 // Like a server in another language, it leaves its log blocking. Node's stream would not, once a socket has closed.
 Object.defineProperty(process, 'stderr', { value: undefined });
+// An `import` would create that stream.
+const { createServer } = process.getBuiltinModule('node:http');
 
 appendFileSync(join(directory, 'starts'), `${version ?? 'started'}\n`);
 rmSync(socket, { force: true });
