@@ -44,6 +44,9 @@ describe('startStore: a store for application tests', function () {
 
   collectProcessWarnings(/^ExperimentalWarning: The MockTimers API/);
 
+  /** Node.js keeps one cache of compiled code for all programs. */
+  const filesOfStores = () => readdirSync(directory).filter(name => name !== 'node-compile-cache');
+
   async function start(): Promise<TestStore> {
     const store = await startStore();
     stores.push(store);
@@ -78,9 +81,9 @@ describe('startStore: a store for application tests', function () {
   long.it('a closed store leaves neither a file nor a process', async () => {
     const store = await start();
     await clientOf(store).set('/a', '1');
-    expect(readdirSync(directory)).to.have.length(1);
+    expect(filesOfStores()).to.have.length(1);
     await store.close();
-    expect(readdirSync(directory)).to.deep.equal([]);
+    expect(filesOfStores()).to.deep.equal([]);
     expect(await failureOf(clientOf(store).ping())).to.include({ code: 'NODE_UNREACHABLE' });
     await store.close();
   });
@@ -90,7 +93,7 @@ describe('startStore: a store for application tests', function () {
     process.env.RAFTLINE_DATA = join(directory, 'precious');
     process.env.NODE_OPTIONS = '--no-such-option';
     await clientOf(await start()).set('/a', '1');
-    expect(readdirSync(directory)).not.to.include('precious');
+    expect(filesOfStores()).not.to.include('precious');
   });
 
   long.it('a store that cannot start reports the reason', async () => {
@@ -114,7 +117,7 @@ describe('startStore: a store for application tests', function () {
   }
 
   async function waitUntilClosed(address: string): Promise<void> {
-    await eventually('its data is removed', () => readdirSync(directory).length === 0);
+    await eventually('its data is removed', () => filesOfStores().length === 0);
     expect(await failureOf(clientOf({ address }).ping())).to.include({ code: 'NODE_UNREACHABLE' });
   }
 
