@@ -5,8 +5,11 @@ import { parsedJsonBytes } from '../../src/text/json-size.ts';
 
 /** The heap is checked each time that the result has grown by this much. */
 const CHECK_INTERVAL_BYTES = 1_000_000;
-/** Loading stops this far below the limit, at which the node would end its backups and long reads, and this one too. */
-const SPARE_BYTES = 4 * CHECK_INTERVAL_BYTES;
+/**
+ * Loading stops this far below the limit, at which the node would end its backups and long reads, and this one too.
+ * Between two checks, the tables of the largest schema can double, which takes 6 MB.
+ */
+const SPARE_BYTES = 10_000_000;
 /** About what one subschema, or one position in the text, takes while a schema is read. */
 const PART_BYTES = 400;
 const ENTRY_BYTES = 100;
