@@ -12,6 +12,7 @@ const OVERTAKING_READS = 10;
 export class Silence {
   readonly #timer: NodeJS.Timeout;
   #eventCount = 0;
+  #isClosed = false;
 
   constructor(address: string, onSilence: () => void, minSilenceMs = MIN_SILENCE_MS) {
     this.#timer = setTimeout(async () => {
@@ -25,11 +26,13 @@ export class Silence {
   /** Called for each reply. */
   interrupt(): void {
     this.#eventCount += 1;
-    this.#timer.refresh();
+    // A timer that has fired would start again, even after `clearTimeout`.
+    if (!this.#isClosed) this.#timer.refresh();
   }
 
   close(): void {
     this.#eventCount += 1;
+    this.#isClosed = true;
     clearTimeout(this.#timer);
   }
 }
