@@ -30,10 +30,18 @@ function expectMatchesDocumented(found: string, expected: string): void {
   check(JSON.parse(found), JSON.parse(expected.replace(/…}$/, '}')));
 }
 
+/** The workers of lock.js race for the lock over their own connections, so any of them may get it first. */
+function withWorkersInOrder(output: string): string {
+  const worker = /^worker \d+/gm;
+  const sorted = output.match(worker)?.toSorted() ?? [];
+  return output.replace(worker, () => sorted.shift() ?? '');
+}
+
 async function expectRecordedOutput(file: string, address: string): Promise<void> {
   const { status, out, err } = await run(file, PROGRAM, address);
   expect(status, `${out}${err}`).to.equal(0);
-  if (existsSync(`${file}.out`)) expect(out).to.equal(readFileSync(`${file}.out`, 'utf8'));
+  if (existsSync(`${file}.out`))
+    expect(withWorkersInOrder(out)).to.equal(readFileSync(`${file}.out`, 'utf8'));
 }
 
 for (const release of directoriesIn(releases))
