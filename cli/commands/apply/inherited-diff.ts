@@ -22,32 +22,34 @@ export async function printInheritedDiff(
   for (const { heirs, changes } of sectionsOf(environments, plans)) {
     const layers = heirs.map(({ layer }) => layer.prefix);
     const isMasked = masking.of([...new Set(heirs.flatMap(({ prefixes }) => prefixes))]);
-    if (!flags.json)
-      await print(colourise('heading', `=== inherited by ${layers.map(quoteIfNeeded).join(', ')}`));
-    for (const change of changes) {
-      const { fields, lines } = describeChange(change, isMasked(change));
-      await print(
-        flags.json ? JSON.stringify({ type: 'inherited', layers, change: fields }) : lines.join('\n'),
-      );
-    }
+    const described = changes.map(change => describeChange(change, isMasked(change)));
+    const heading = colourise('heading', `=== inherited by ${layers.map(quoteIfNeeded).join(', ')}`);
+    const output = flags.json
+      ? described.map(({ fields }) => JSON.stringify({ type: 'inherited', layers, change: fields }))
+      : [heading, ...described.flatMap(({ lines }) => lines)];
+    await print(output.join('\n'));
   }
 }
 
 function sectionsOf(environments: readonly Environment[], plans: readonly LayerPlan[]): Section[] {
   const byChange = new Map<string, { change: MemberChange; heirs: Environment[] }>();
+  // Environments share the objects of most changes.
+  const ids = new Map<MemberChange, string>();
   for (const environment of environments)
     for (const change of inheritedChangesOf(environment, plans)) {
-      const id = JSON.stringify([change.path, typedTextOf(change.before), typedTextOf(change.after)]);
-      byChange.set(id, { change, heirs: [...(byChange.get(id)?.heirs ?? []), environment] });
+      const id = ids.getOrInsertComputed(change, idOf);
+      byChange.getOrInsertComputed(id, () => ({ change, heirs: [] })).heirs.push(environment);
     }
   const byHeirs = new Map<string, Section>();
   for (const { change, heirs } of byChange.values()) {
     const id = JSON.stringify(heirs.map(({ layer }) => layer.prefix));
-    const section = byHeirs.get(id) ?? { heirs, changes: [] };
-    section.changes.push(change);
-    byHeirs.set(id, section);
+    byHeirs.getOrInsertComputed(id, () => ({ heirs, changes: [] })).changes.push(change);
   }
   return [...byHeirs.values()];
+}
+
+function idOf({ path, before, after }: MemberChange): string {
+  return JSON.stringify([path, typedTextOf(before), typedTextOf(after)]);
 }
 
 /** A layer's own line shows a change if it has the value that readers get afterwards. */

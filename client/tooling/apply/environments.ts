@@ -1,18 +1,10 @@
 /* What a run changes in each environment, which is a layer as its readers get it: merged over its bases. */
 
-import { isDeepStrictEqual } from 'node:util';
 import { parseBase } from '../../../config/document/base.ts';
 import type { JsonParser } from '../../../config/document/tree.ts';
 import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
-import { changedPathsOf, Excerpts } from './excerpts.ts';
-import {
-  diffMembers,
-  type FlatMembers,
-  type LayerTexts,
-  type MemberChange,
-  mergedMembersOf,
-} from './members.ts';
 import { type LayerPlan, stackOf, type WantedLayer } from './plan-layers.ts';
+import { diffStacks, type Stack, type StackDiff } from './stack-diff.ts';
 import type { Moment, StoredLayers } from './stored-layers.ts';
 
 interface DeclaredLayer extends Pick<WantedLayer, 'prefix' | 'bases'> {
@@ -20,14 +12,13 @@ interface DeclaredLayer extends Pick<WantedLayer, 'prefix' | 'bases'> {
   readonly isPartial: boolean;
 }
 
-export interface Environment<Layer extends DeclaredLayer = DeclaredLayer> {
+interface StoredEnvironment<Layer extends DeclaredLayer> extends Stack {
   readonly layer: Layer;
   /** The prefixes that its readers merge before or after the run. */
   readonly prefixes: readonly string[];
-  readonly changes: readonly MemberChange[];
-  /** Merges other versions of its layers. The result has at least the members at the paths of `changes`. */
-  merge(layers: readonly LayerTexts[]): FlatMembers;
 }
+
+export type Environment<Layer extends DeclaredLayer = DeclaredLayer> = StoredEnvironment<Layer> & StackDiff;
 
 export interface Run<Layer extends DeclaredLayer = DeclaredLayer> {
   /** All layers of the manifest. */
@@ -47,9 +38,8 @@ export async function compareEnvironments<Layer extends DeclaredLayer>(
   if (written.length === 0) return [];
   const isAffected = (prefixes: readonly string[]): boolean =>
     prefixes.length > 1 && written.some(({ layer }) => prefixes.includes(layer.prefix));
-  let excerpts: Excerpts | undefined;
 
-  async function compare(layer: Layer): Promise<Environment<Layer> | undefined> {
+  async function read(layer: Layer): Promise<StoredEnvironment<Layer> | undefined> {
     // The store usually has the bases of the manifest. Then this saves a round trip for each of them.
     const declared = isAffected(stackOf(layer)) ? stackOf(layer) : [];
     const [, old, next] = await Promise.all([
@@ -64,20 +54,14 @@ export async function compareEnvironments<Layer extends DeclaredLayer>(
       stored.readStack(next, 'after'),
     ]);
     if (before === undefined || after === undefined || before.at(-1)?.texts.size === 0) return undefined;
-    excerpts ??= new Excerpts(
-      written.flatMap(({ layer, texts, changes }) => changedPathsOf(layer.prefix, texts, changes.members)),
-    );
-    // Another base may change any member.
-    const part = isDeepStrictEqual(old, next) ? excerpts : undefined;
-    const merge = (stack: readonly LayerTexts[]): FlatMembers =>
-      mergedMembersOf(
-        stack.map(one => part?.of(one) ?? one),
-        parseJson,
-      );
-    return { layer, prefixes, changes: diffMembers(merge(before), merge(after)), merge };
+    return { layer, prefixes, before, after };
   }
 
-  return (await Promise.all(layers.map(compare))).filter(environment => environment !== undefined);
+  return diffStacks(
+    (await Promise.all(layers.map(read))).filter(environment => environment !== undefined),
+    written.map(({ layer, texts, changes }) => ({ prefix: layer.prefix, texts, changes: changes.members })),
+    parseJson,
+  );
 }
 
 /** A layer over the bases that the store gives it, lowest first. A cycle ends where it would repeat. */

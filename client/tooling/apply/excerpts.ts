@@ -36,6 +36,16 @@ export class Excerpts {
     this.#parents = new Set(['', ...paths.flatMap(parentsOf)]);
   }
 
+  get isEmpty(): boolean {
+    return this.#paths.size === 0;
+  }
+
+  includes(path: string): boolean {
+    // An escaped name may have another path in another layer.
+    if (path.includes('%') || this.#parents.has(path) || this.#paths.has(path)) return true;
+    return parentsOf(path).some(parent => this.#paths.has(parent));
+  }
+
   of({ prefix, texts }: LayerTexts): LayerTexts {
     const excerpt = this.#known.get(texts) ?? this.#cut(prefix, texts);
     this.#known.set(texts, excerpt);
@@ -47,17 +57,11 @@ export class Excerpts {
     for (const [key, text] of texts) {
       const path = key.slice(prefix.length);
       const directory = directoryOutlinedBy(path);
-      if (!this.#matters(directory === undefined ? path : rootKeyOf(directory))) continue;
+      if (!this.includes(directory === undefined ? path : rootKeyOf(directory))) continue;
       const outline = directory === undefined ? undefined : parseOutline(text);
-      const members = outline && [...outline].filter(([name]) => this.#matters(directory + name));
+      const members = outline && [...outline].filter(([name]) => this.includes(directory + name));
       excerpt.set(key, members === undefined ? text : formatOutline(new Map(members)));
     }
     return excerpt;
-  }
-
-  #matters(path: string): boolean {
-    // An escaped name may have another path in another layer.
-    if (path.includes('%') || this.#parents.has(path) || this.#paths.has(path)) return true;
-    return parentsOf(path).some(parent => this.#paths.has(parent));
   }
 }

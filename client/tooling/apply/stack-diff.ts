@@ -1,0 +1,119 @@
+/*
+ * Compares what stacks of layers give their readers before and after a run. Many stacks share their bases, so this merges
+ * as little as it can: nothing for a value that is one layer's alone, and excerpts for the other changes.
+ */
+
+import { isDeepStrictEqual } from 'node:util';
+import { directoryOutlinedBy, isObjectListed, parseOutline } from '../../../config/document/outline.ts';
+import { parentsOf } from '../../../config/document/paths.ts';
+import type { JsonParser } from '../../../config/document/tree.ts';
+import { changedPathsOf, Excerpts } from './excerpts.ts';
+import {
+  diffMembers,
+  type FlatMember,
+  type FlatMembers,
+  type LayerTexts,
+  type MemberChange,
+  mergedMembersOf,
+  type Texts,
+} from './members.ts';
+
+export interface WrittenLayer {
+  readonly prefix: string;
+  readonly texts: { readonly before: Texts; readonly after: Texts };
+  readonly changes: readonly MemberChange[];
+}
+
+/** A layer over its bases, lowest first. */
+export interface Stack {
+  readonly before: readonly LayerTexts[];
+  readonly after: readonly LayerTexts[];
+}
+
+export interface StackDiff {
+  readonly changes: readonly MemberChange[];
+  /** Merges other versions of its layers. The result has at least the members at the paths of `changes`. */
+  merge(layers: readonly LayerTexts[]): FlatMembers;
+}
+
+export function diffStacks<Compared extends Stack>(
+  stacks: readonly Compared[],
+  written: readonly WrittenLayer[],
+  parseJson: JsonParser,
+): (Compared & StackDiff)[] {
+  if (stacks.length === 0) return [];
+  const owners = new PathOwners(stacks.flatMap(({ before, after }) => [...before, ...after]));
+  const sorted = written.map(({ prefix, texts, changes }) => {
+    const unshared = changes.filter(change => owners.isUnshared(prefix, change));
+    const paths = changedPathsOf(prefix, texts, changes);
+    return { prefix, unshared, paths, shared: new Set(paths).difference(new Set(unshared.map(pathOf))) };
+  });
+  const ofAll = new Excerpts(sorted.flatMap(({ paths }) => paths));
+  const ofShared = new Excerpts(sorted.flatMap(({ shared }) => [...shared]));
+  const unmerged = new Map(
+    sorted.map(({ prefix, unshared }) => [prefix, unshared.filter(({ path }) => !ofShared.includes(path))]),
+  );
+
+  function diff({ before, after }: Stack): StackDiff {
+    // Another base may change any member.
+    if (!isDeepStrictEqual(before.map(prefixOf), after.map(prefixOf))) {
+      const merge = (layers: readonly LayerTexts[]): FlatMembers => mergedMembersOf(layers, parseJson);
+      return { changes: diffMembers(merge(before), merge(after)), merge };
+    }
+    const merge = (layers: readonly LayerTexts[], excerpts = ofAll): FlatMembers =>
+      mergedMembersOf(
+        layers.map(layer => excerpts.of(layer)),
+        parseJson,
+      );
+    const merged = ofShared.isEmpty ? [] : diffMembers(merge(before, ofShared), merge(after, ofShared));
+    return { changes: [...after.flatMap(({ prefix }) => unmerged.get(prefix) ?? []), ...merged], merge };
+  }
+
+  return stacks.map(stack => ({ ...stack, ...diff(stack) }));
+}
+
+const prefixOf = ({ prefix }: LayerTexts): string => prefix;
+const pathOf = ({ path }: MemberChange): string => path;
+
+/** The owner of a path that several layers use, or whose value may get its name and type from another layer. */
+const SHARED = Symbol('shared');
+
+/** Which layer has a value, a null or a member with a special name at each path. */
+class PathOwners {
+  readonly #owners = new Map<string, string | typeof SHARED>();
+  readonly #objects = new Set<string>();
+
+  constructor(layers: readonly LayerTexts[]) {
+    for (const [texts, prefix] of new Map(layers.map(({ prefix, texts }) => [texts, prefix])))
+      this.#add(prefix, texts);
+  }
+
+  /** Whether a value changes in place, and no other layer has anything at its path, above it or below it. */
+  isUnshared(prefix: string, { path, before, after }: MemberChange): boolean {
+    const isValue = (member: FlatMember | undefined): boolean =>
+      member?.key === prefix + path && member.hasMembers === undefined;
+    return (
+      isValue(before) &&
+      isValue(after) &&
+      this.#owners.get(path) === prefix &&
+      !this.#objects.has(path) &&
+      !parentsOf(path).some(parent => this.#owners.has(parent))
+    );
+  }
+
+  #add(prefix: string, texts: Texts): void {
+    const [values, listed] = [new Set<string>(), new Set<string>()];
+    for (const [key, text] of texts) {
+      const path = key.slice(prefix.length);
+      for (const parent of parentsOf(path)) this.#objects.add(parent);
+      const directory = directoryOutlinedBy(path);
+      const outline = directory === undefined ? undefined : parseOutline(text);
+      if (outline === undefined) values.add(path);
+      for (const [member, { name, type }] of outline ?? [])
+        if (type !== 'object' || isObjectListed(name, member)) listed.add(directory + member);
+    }
+    for (const path of listed)
+      this.#owners.set(path, (this.#owners.get(path) ?? prefix) === prefix ? prefix : SHARED);
+    for (const path of values.difference(listed)) this.#owners.set(path, SHARED);
+  }
+}
