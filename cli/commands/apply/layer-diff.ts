@@ -21,15 +21,17 @@ export async function printLayerDiff(
   if (!changesLayer(plan)) return;
   const { layer, changes } = plan;
   const { prefix } = layer;
-  const show = (fields: object, lines: readonly string[]): Promise<void> =>
-    print(flags.json ? JSON.stringify({ prefix, ...fields }) : lines.join('\n'));
+  const output: string[] = [];
+  const show = (fields: object, lines: readonly string[]): void => {
+    output.push(flags.json ? JSON.stringify({ prefix, ...fields }) : lines.join('\n'));
+  };
   const file = hasFile(plan) ? quoteIfNeeded(plan.layer.file) : '(removed from the manifest)';
-  if (!flags.json) await print(colourise('heading', `--- ${quoteIfNeeded(prefix)}\n+++ ${file}`));
+  if (!flags.json) output.push(colourise('heading', `--- ${quoteIfNeeded(prefix)}\n+++ ${file}`));
   for (const difference of changes.settings.map(differenceOf)) {
     const { path: setting, ...fields } = difference;
     const isWholeSchema = setting === 'schema' && fields.type !== 'changed';
     const sign = fields.type === 'added' ? '+' : '-';
-    await show(
+    show(
       { setting, ...fields },
       isWholeSchema
         ? [`${sign} (policy) schema`]
@@ -39,12 +41,13 @@ export async function printLayerDiff(
   const isMasked = masking.of([prefix]);
   for (const change of changes.members) {
     const { fields, lines } = describeChange(change, isMasked(change));
-    await show(fields, lines);
+    show(fields, lines);
   }
-  if (!hasFile(plan)) await show({ type: 'pruned' }, ['- (record)']);
-  else if (changes.isReordered) await show({ type: 'reordered' }, ['~ (the order of members)']);
+  if (!hasFile(plan)) show({ type: 'pruned' }, ['- (record)']);
+  else if (changes.isReordered) show({ type: 'reordered' }, ['~ (the order of members)']);
   else if (changes.members.length === 0 && plan.writes.length > 0)
-    await show({ type: 'restructured' }, ['~ (how the members are named or stored)']);
+    show({ type: 'restructured' }, ['~ (how the members are named or stored)']);
+  await print(output.join('\n'));
 }
 
 /** The fields of a change for `--json`, and its lines otherwise. */

@@ -11,11 +11,18 @@ interface MisplacedToken {
 
 /** `files` has the bases of each of its layers. */
 export function* findMisplacedTokens(files: ReadonlyMap<string, LayerFile>): Generator<MisplacedToken> {
+  const tokenPaths = new Map(files.values().map(file => [file, tokenPathsOf(file)]));
   for (const file of files.values()) {
     const bases = file.bases.flatMap(({ prefix }) => files.get(prefix) ?? []);
     yield* unmatchedTokensOf(file);
-    yield* unreadableTokensOf(file, bases);
+    yield* unreadableTokensOf(file, bases, tokenPaths);
   }
+}
+
+function tokenPathsOf({ source }: LayerFile): string[] {
+  return [...source.members].flatMap(([path, { node }]) =>
+    typeof node === 'string' && isToken(node) ? path : [],
+  );
 }
 
 function* unmatchedTokensOf(file: LayerFile): Generator<MisplacedToken> {
@@ -35,12 +42,15 @@ function patternFor(path: string, isInsideValue: boolean): string {
   return isInsideValue ? `*${path.replace(/\/\d+(?=\/|$)/g, '/*')}` : path;
 }
 
-function* unreadableTokensOf(file: LayerFile, bases: readonly LayerFile[]): Generator<MisplacedToken> {
+function* unreadableTokensOf(
+  file: LayerFile,
+  bases: readonly LayerFile[],
+  tokenPaths: ReadonlyMap<LayerFile, readonly string[]>,
+): Generator<MisplacedToken> {
   for (const [index, base] of bases.entries()) {
     if (base.recipients.some(recipient => file.recipients.includes(recipient))) continue;
-    const later = [...bases.slice(index + 1), file];
-    for (const [path, { node }] of base.source.members) {
-      if (typeof node !== 'string' || !isToken(node)) continue;
+    for (const path of tokenPaths.get(base) ?? []) {
+      const later = [...bases.slice(index + 1), file];
       if (later.some(({ source }) => source.members.has(path) || overrides(source, path))) continue;
       yield {
         location: locate(file.source, path),
