@@ -41,8 +41,13 @@ export class Excerpts {
   }
 
   includes(path: string): boolean {
+    return this.#parents.has(path) || this.includesWhole(path);
+  }
+
+  /** Whether the excerpts also have everything below a path. */
+  includesWhole(path: string): boolean {
     // An escaped name may have another path in another layer.
-    if (path.includes('%') || this.#parents.has(path) || this.#paths.has(path)) return true;
+    if (path.includes('%') || this.#paths.has(path)) return true;
     return parentsOf(path).some(parent => this.#paths.has(parent));
   }
 

@@ -66,7 +66,13 @@ export function diffStacks<Compared extends Stack>(
         parseJson,
       );
     const merged = ofShared.isEmpty ? [] : diffMembers(merge(before, ofShared), merge(after, ofShared));
-    return { changes: [...after.flatMap(({ prefix }) => unmerged.get(prefix) ?? []), ...merged], merge };
+    const own = after.flatMap(({ prefix }) => unmerged.get(prefix) ?? []);
+    return { changes: [...own, ...merged.filter(isCertain)], merge };
+  }
+
+  /** An object without an outline is missing from an excerpt that has none of its members, so it may seem to be new. */
+  function isCertain({ path, before, after }: MemberChange): boolean {
+    return (before !== undefined && after !== undefined) || ofShared.includesWhole(path);
   }
 
   return stacks.map(stack => ({ ...stack, ...diff(stack) }));

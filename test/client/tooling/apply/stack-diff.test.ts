@@ -126,6 +126,11 @@ describe('the diff of a layer over its bases', () => {
     );
   });
 
+  it('does not call a section new that only gets its outline', () => {
+    const [base, top] = layersOf([{ db: { host: 'pg' } }, { db: { port: 1 } }]) as [LayerTexts, LayerTexts];
+    expectChangesOfWholeMerge([withoutOutlines(base), top], [base, layerOf('/1/', { db: { pool: 1 } })]);
+  });
+
   it('reads a value without an outline as exactly as its base is', () => {
     const base = layerOf('/base/', { debug: true });
     const top = withoutOutlines(layerOf('/top/', { pool: '{"size":1}' }));
