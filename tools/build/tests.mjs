@@ -42,8 +42,16 @@ const runsLongTests = () => ['all', 'full'].includes(process.env.RAFTLINE_TEST ?
 /** The number of test files that run in parallel. Most quick tests keep a core busy, but many long ones wait on real time. */
 const jobs = () => availableParallelism() + (runsLongTests() ? 2 : 1);
 
-/** A large young generation saves a quarter of the CPU time of simulated tests with Node.js 20. Mocha's workers inherit it. */
-const LONG_RUN_NODE_FLAGS = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
+/**
+ * Mocha's workers inherit these. By default, V8 marks a worker's whole heap after each 64 MiB of buffers, which takes a
+ * quarter of the CPU time of the tests of disks and large messages. Simulated tests gain from a large young generation.
+ */
+const LONG_RUN_NODE_FLAGS = [
+  '--external-memory-accounted-in-global-limit',
+  '--initial-old-space-size=512',
+  '--min-semi-space-size=64',
+  '--max-semi-space-size=64',
+];
 
 /**
  * The paths below test/ that a selector may mean. A stage's number, its name or a word of that stands for its directory:
