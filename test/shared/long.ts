@@ -47,6 +47,12 @@ export function sample<T>(cases: readonly T[], count: number): readonly T[] {
   return Array.from({ length: count }, (_, index) => cases[Math.round(index * step)] as T);
 }
 
+/** The seeds from `first` to `last` that this run checks: all of them with `--full`, and otherwise the first `count`. */
+export function sampleSeeds(first: number, last: number, count: number): readonly number[] {
+  const seeds = Array.from({ length: last - first + 1 }, (_, index) => first + index);
+  return RUNS_FULL_TESTS ? seeds : seeds.slice(0, count);
+}
+
 const RUNS_SLOW_TESTS = process.env.RAFTLINE_TEST !== 'quick';
 
 /**

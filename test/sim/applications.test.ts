@@ -5,7 +5,7 @@ import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { simulateApplications, simulateRecovery } from '../../sim/applications/simulate.ts';
 import { DIST_DIR, makeVariant } from '../../sim/mutants/variants.ts';
-import { full, long, slow } from '../shared/long.ts';
+import { full, long, sampleSeeds, slow } from '../shared/long.ts';
 
 const SIMULATE = new URL('../../sim/applications/simulate.js', import.meta.url).href;
 
@@ -62,7 +62,7 @@ describe('simulated applications', () => {
 
   long.it('equal seeds give identical traces, also in another process', async function () {
     this.timeout(300_000);
-    const seeds = [1, 2, 3, 4];
+    const seeds = sampleSeeds(1, 4, 2);
     let traces = '';
     for (const seed of seeds) traces = `${await traceOf(seed)}\n${traces}`;
     // In the other order, so that no run can depend on what an earlier one left in the process.

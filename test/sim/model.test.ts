@@ -8,7 +8,7 @@ import { compareStrings } from '../../sim/model/keys.ts';
 import { abbreviate, type ExpectedReply, matches } from '../../sim/model/replies.ts';
 import { tryOut } from '../../sim/model/trial.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
-import { IS_MUTATION_RUN, long } from '../shared/long.ts';
+import { IS_MUTATION_RUN, long, sampleSeeds } from '../shared/long.ts';
 import { applyLikeNode, LEVELS, startLog, type Workload } from './generated-log.ts';
 
 const COMMANDS_PER_STATE_CHECK = 20;
@@ -116,9 +116,7 @@ describe('the store compared with a reference model', () => {
 
   long.it('the store agrees with the model for additional random seeds', function () {
     this.timeout(300_000);
-    for (let seed = 100; seed < 110; seed += 1) compareWithModel({ seed, length: 2_000 });
-    for (let seed = 200; seed < 202; seed += 1) {
-      compareWithModel({ seed, length: 400, largeShare: 0.2 });
-    }
+    for (const seed of sampleSeeds(100, 109, 3)) compareWithModel({ seed, length: 2_000 });
+    for (const seed of sampleSeeds(200, 201, 1)) compareWithModel({ seed, length: 400, largeShare: 0.2 });
   });
 });

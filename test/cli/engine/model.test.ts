@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
-import { long } from '../../shared/long.ts';
+import { long, sampleSeeds } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { leavesOf, overlaps, passwordsOf, secretPathsOf, without } from './documents.ts';
@@ -8,7 +8,7 @@ import { expectReadersToAgree } from './readers.ts';
 import { LAYERS, type Observation, Team } from './team.ts';
 import { type Change, WRITERS } from './writers.ts';
 
-/** `MODEL_SEEDS=100-199` runs other seeds. */
+/** `MODEL_SEEDS=100-199 npm test cli/engine/model` runs other seeds. */
 const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env.MODEL_SEEDS ?? '1-12').split('-').map(Number);
 const CHANGES_PER_SEED = 14;
 /** Fewer seeds may miss a writer by chance. */
@@ -108,7 +108,7 @@ describe(
       if (coverage.seedCount >= MIN_SEEDS_FOR_COVERAGE) coverage.expectComplete();
     });
 
-    for (let seed = FIRST_SEED; seed <= LAST_SEED; seed += 1)
+    for (const seed of sampleSeeds(FIRST_SEED, LAST_SEED, 4))
       long.it(
         `seed ${seed}: after a success without a warning, readers agree and no secret is harmed`,
         async () => {

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { Rng } from '../../../sim/core/rng.ts';
-import { full, long } from '../../shared/long.ts';
+import { full } from '../../shared/long.ts';
 import {
   AWKWARD_VALUE,
   accept,
@@ -39,37 +39,34 @@ function mixedWrites(rng: Rng, scale: number, lease: number, session: number): (
   };
 }
 
-long.describe('a leader and a learner that mixed writes fill up', function () {
+full.describe('a leader and a learner that mixed writes fill up', function () {
   stopAfterEach(this);
 
   for (const heap of [128, 512])
-    (heap === 128 ? long : full).it(
-      `a full heap of ${heap} MiB survives a backup, a snapshot install, restarts and removals`,
-      async () => {
-        await start(heap, 2, ['--tail-entries', '1', '--catch-up-bytes', '1']);
-        const { id, address } = cluster.node('n2');
-        await accept({ op: 'add-learner', node: { id, address } });
-        await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 3 });
-        const { lease } = await accept({ op: 'grant', ttl: 3_600 });
-        const { session } = await accept({ op: 'session' });
-        const writeOf = mixedWrites(new Rng(SEED), heap / 128, lease, session);
-        while ((await accept({ op: 'status' })).bytes < 0.4 * heap * MEBIBYTE)
-          expect(await write(50, writeOf)).to.equal(undefined);
-        await expectCatchUp('n2');
-        await cluster.node('n2').kill();
-        expect(await fill(heap, writeOf)).to.be.above(0.55);
-        const { index } = await accept({ op: 'snapshot' });
-        await cluster.node('n2').start();
-        expect(await backUp()).to.be.above(0.15 * heap * MEBIBYTE);
-        await expectCatchUp('n2');
-        expect((await send({ op: 'status' }, 'n2')).snapshot.index).to.equal(index);
-        await accept({ op: 'revoke', lease });
-        await accept({ op: 'remove', prefix: '/' });
-        await restart();
-        await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 1 });
-        await accept({ op: 'purge', prefix: '/' });
-        expect(await write(50, () => set('/again', AWKWARD_VALUE))).to.equal(undefined);
-        await expectCatchUp('n2');
-      },
-    );
+    it(`a full heap of ${heap} MiB survives a backup, a snapshot install, restarts and removals`, async () => {
+      await start(heap, 2, ['--tail-entries', '1', '--catch-up-bytes', '1']);
+      const { id, address } = cluster.node('n2');
+      await accept({ op: 'add-learner', node: { id, address } });
+      await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 3 });
+      const { lease } = await accept({ op: 'grant', ttl: 3_600 });
+      const { session } = await accept({ op: 'session' });
+      const writeOf = mixedWrites(new Rng(SEED), heap / 128, lease, session);
+      while ((await accept({ op: 'status' })).bytes < 0.4 * heap * MEBIBYTE)
+        expect(await write(50, writeOf)).to.equal(undefined);
+      await expectCatchUp('n2');
+      await cluster.node('n2').kill();
+      expect(await fill(heap, writeOf)).to.be.above(0.55);
+      const { index } = await accept({ op: 'snapshot' });
+      await cluster.node('n2').start();
+      expect(await backUp()).to.be.above(0.15 * heap * MEBIBYTE);
+      await expectCatchUp('n2');
+      expect((await send({ op: 'status' }, 'n2')).snapshot.index).to.equal(index);
+      await accept({ op: 'revoke', lease });
+      await accept({ op: 'remove', prefix: '/' });
+      await restart();
+      await accept({ op: 'set-policy', prefix: '/kept/', keepVersions: 1 });
+      await accept({ op: 'purge', prefix: '/' });
+      expect(await write(50, () => set('/again', AWKWARD_VALUE))).to.equal(undefined);
+      await expectCatchUp('n2');
+    });
 });

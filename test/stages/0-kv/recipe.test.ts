@@ -11,7 +11,7 @@ import { makeVariant } from '../../../sim/mutants/variants.ts';
 import { OPERATIONS } from '../../../src/kv/operations.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long } from '../../shared/long.ts';
+import { long, sample } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 import { SmallServers } from '../../shared/small-servers.ts';
 
@@ -104,7 +104,7 @@ long.describe('the recipe for adding an operation, followed in a copy', function
     }
   });
 
-  for (const stage of CLUSTER_STAGES) {
+  for (const stage of sample(CLUSTER_STAGES, 3)) {
     describe(`stage ${stage}`, () => {
       const start = SmallServers.forEachTest(stage);
       const server = serverIn(stage, dist, 'js');

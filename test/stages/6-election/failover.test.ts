@@ -4,7 +4,7 @@ import type { NodeProcess } from '../../../lab/cluster/node-process.ts';
 import { TRANSPORTS } from '../../../server/node/options.ts';
 import { sleep } from '../../../src/ports/clock.ts';
 import { eventually } from '../../shared/cluster.ts';
-import { long, slow } from '../../shared/long.ts';
+import { long, sample, slow } from '../../shared/long.ts';
 import { ProcessCluster } from '../../shared/process-cluster.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
@@ -111,7 +111,7 @@ describe(
 );
 
 // The end-to-end path: real processes, sockets and disks, and SIGKILL.
-for (const transport of TRANSPORTS) {
+for (const transport of sample(TRANSPORTS, 1)) {
   long.describe(`failover among five processes over ${transport}`, () => {
     const processes = ProcessCluster.withoutReset({ nodes: 5, transport, hasFailover: true });
 

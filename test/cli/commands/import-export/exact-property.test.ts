@@ -7,7 +7,7 @@ import { OUTLINE_NAME } from '../../../../config/document/outline.ts';
 import { Rng } from '../../../../sim/core/rng.ts';
 import { encodeBinaryValue } from '../../../../src/wire/binary-value.ts';
 import { plainKeysOf } from '../../../shared/documents.ts';
-import { long, slow } from '../../../shared/long.ts';
+import { long, sampleSeeds, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
@@ -316,9 +316,9 @@ describe(
     ] as const;
     for (const [title, check, seeds] of properties) {
       slow.it(title, () => check(1));
-      long.it(`${title}, for ${seeds} seeds`, async function () {
+      long.it(`${title}, for more seeds`, async function () {
         this.timeout(600_000);
-        for (let seed = 2; seed <= seeds; seed += 1) await check(seed);
+        for (const seed of sampleSeeds(2, seeds, Math.ceil(seeds / 3))) await check(seed);
       });
     }
   }),

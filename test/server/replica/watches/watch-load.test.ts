@@ -191,18 +191,16 @@ describe('watches of real nodes under load', function () {
   }
 
   for (const [protocol, startWatch] of Object.entries(PROTOCOLS)) {
-    (protocol === 'lines' ? long : full).it(
-      `a fast watcher gets every event of a saturated node over ${protocol}`,
-      async () => {
-        const { leader, addressesOf } = await start(1);
-        const received = await watch(startWatch, addressesOf(leader));
-        const revs = await saturate(addressesOf(leader).lines, 100, 40, 50_000);
-        await received.waitFor(Math.max(...revs));
-        expect(received.revs).to.deep.equal(revs);
-      },
-    );
+    const tier = protocol === 'lines' ? long : full;
+    tier.it(`a fast watcher gets every event of a saturated node over ${protocol}`, async () => {
+      const { leader, addressesOf } = await start(1);
+      const received = await watch(startWatch, addressesOf(leader));
+      const revs = await saturate(addressesOf(leader).lines, 100, 40, 50_000);
+      await received.waitFor(Math.max(...revs));
+      expect(received.revs).to.deep.equal(revs);
+    });
 
-    long.it(`a fast watcher gets every event of a follower that catches up over ${protocol}`, async () => {
+    tier.it(`a fast watcher gets every event of a follower that catches up over ${protocol}`, async () => {
       const { cluster, leader, addressesOf } = await start(3, '--history-size', '8000000');
       const follower = cluster.node(cluster.ids.find(id => id !== leader) ?? '');
       const received = await watch(startWatch, addressesOf(follower.id));
