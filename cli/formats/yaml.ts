@@ -71,6 +71,8 @@ const ENTRY_WITH_INVISIBLE_SPACE = /^(?:-|[^\s:]+:)(?! )\p{Zs}/u;
 const MAX_MERGED_ENTRIES = 500_000;
 /** Heap used by the parser's syntax tree, measured on a list of one-digit numbers. */
 const HEAP_BYTES_PER_TOKEN = 300;
+/** The lexer adds tokens without text, such as a mark before each scalar. */
+const MAX_TOKENS_PER_CHARACTER = 3;
 
 export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
   checkHeapLimit(text);
@@ -121,11 +123,14 @@ function withoutStackTraces<T>(run: () => T): T {
 
 /** Throws a clear error if parsing would exhaust the heap. Node's default heap fits any file within the size limit. */
 function checkHeapLimit(text: string): void {
-  let bytes = 0;
-  for (const _ of new Lexer().lex(text)) bytes += HEAP_BYTES_PER_TOKEN;
   // Require twice the estimate: V8 reserves part of the heap for the young generation, and the settings need memory
   // too.
-  if (2 * bytes <= getHeapStatistics().heap_size_limit) return;
+  const maxBytes = getHeapStatistics().heap_size_limit / 2;
+  // Counting the tokens takes a quarter of the time of parsing.
+  if (text.length * MAX_TOKENS_PER_CHARACTER * HEAP_BYTES_PER_TOKEN <= maxBytes) return;
+  let bytes = 0;
+  for (const _ of new Lexer().lex(text)) bytes += HEAP_BYTES_PER_TOKEN;
+  if (bytes <= maxBytes) return;
   const option = `NODE_OPTIONS=--max-old-space-size=${Math.ceil((2 * bytes) / 2 ** 20)}`;
   throw new SettingsError(`it has too many values for the heap limit; set ${option}, or convert it to JSON`);
 }
