@@ -22,9 +22,10 @@ export class DiffMasking {
 
   /** For the changes whose values come from these layers. */
   of(prefixes: readonly string[]): ChangeMasking {
-    const related = this.#stacks.filter(stack => prefixes.some(prefix => stack.includes(prefix))).flat();
+    const named = new Set(prefixes);
+    const related = new Set(this.#stacks.filter(stack => stack.some(prefix => named.has(prefix))).flat());
     // Most layers share their patterns, so one of each kind is enough.
-    const kinds = new Map([...new Set([...related, ...prefixes])].map(one => [this.#patternsOf(one), one]));
+    const kinds = new Map([...related.union(named)].map(one => [this.#patternsOf(one), one]));
     const isSecret = (path: string, { key, text }: FlatMember): boolean => {
       const holder = prefixes.find(prefix => key?.startsWith(prefix)) ?? prefixes[0] ?? '';
       const paths = [...new Set([path, key?.slice(holder.length) ?? path])];

@@ -38,14 +38,15 @@ export async function compareEnvironments<Layer extends DeclaredLayer>(
   if (written.length === 0) return [];
   const isAffected = (prefixes: readonly string[]): boolean =>
     prefixes.length > 1 && written.some(({ layer }) => prefixes.includes(layer.prefix));
+  const [oldStackOf, nextStackOf] = [stackReaderOf(run, 'before'), stackReaderOf(run, 'after')];
 
   async function read(layer: Layer): Promise<StoredEnvironment<Layer> | undefined> {
     // The store usually has the bases of the manifest. Then this saves a round trip for each of them.
     const declared = isAffected(stackOf(layer)) ? stackOf(layer) : [];
     const [, old, next] = await Promise.all([
       stored.readStack(declared, 'before'),
-      storedStackOf(run, layer.prefix, 'before'),
-      storedStackOf(run, layer.prefix, 'after'),
+      oldStackOf(layer.prefix),
+      nextStackOf(layer.prefix),
     ]);
     const prefixes = [...new Set([...old, ...next])];
     if (!isAffected(prefixes)) return undefined;
@@ -64,16 +65,22 @@ export async function compareEnvironments<Layer extends DeclaredLayer>(
   );
 }
 
-/** A layer over the bases that the store gives it, lowest first. A cycle ends where it would repeat. */
-async function storedStackOf(run: Run, prefix: string, moment: Moment): Promise<string[]> {
-  const stack: string[] = [];
-  let next: string | undefined = prefix;
-  while (next !== undefined && !stack.includes(next)) {
-    stack.unshift(next);
-    const text = await run.stored.readBaseText(next, moment);
-    next = text === undefined ? impliedBaseOf(run, next) : parseBase(next, text);
+/** Finds a layer's stack with the bases that the store gives it, lowest first. A cycle ends where it would repeat. */
+function stackReaderOf(run: Run, moment: Moment): (prefix: string) => Promise<string[]> {
+  const bases = new Map<string, Promise<string | undefined>>();
+  async function readBase(prefix: string): Promise<string | undefined> {
+    const text = await run.stored.readBaseText(prefix, moment);
+    return text === undefined ? impliedBaseOf(run, prefix) : parseBase(prefix, text);
   }
-  return stack;
+  return async prefix => {
+    const stack: string[] = [];
+    let next: string | undefined = prefix;
+    while (next !== undefined && !stack.includes(next)) {
+      stack.unshift(next);
+      next = await bases.getOrInsertComputed(next, readBase);
+    }
+    return stack;
+  };
 }
 
 /**
