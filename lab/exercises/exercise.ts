@@ -108,7 +108,7 @@ function withoutRule(source: string, { file, code, stub, rule }: RuleExercise): 
 function withBug(source: string, exercise: BugExercise): string {
   const { file, find, replace } = mutantOf(exercise);
   const tokens = find.trim().split(/\s+/);
-  const pattern = tokens.map(word => word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')).join('\\s+');
+  const pattern = tokens.map(word => RegExp.escape(word)).join('\\s+');
   const space = replace.trim() === '' ? '\\s*' : '';
   const [found = find] = new RegExp(`${space}${pattern}`).exec(source) ?? [];
   return applyPatch(source, { file, find: found, replace: replace.trim() });

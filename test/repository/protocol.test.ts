@@ -14,7 +14,7 @@ const conversation = protocolExamples(page);
 
 /** The pattern for a line in which `…` stands for anything. */
 function pattern(line: string): RegExp {
-  const parts = line.split('…').map(part => part.replace(/[.*+?^${}()|[\]\\]/g, '\\$&'));
+  const parts = line.split('…').map(part => RegExp.escape(part));
   return new RegExp(`^${parts.join('.*')}$`);
 }
 
