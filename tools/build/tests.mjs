@@ -44,13 +44,13 @@ const jobs = () => availableParallelism() + (runsLongTests() ? 2 : 1);
 
 /**
  * Mocha's workers inherit these. By default, V8 marks a worker's whole heap after each 64 MiB of buffers, which takes a
- * quarter of the CPU time of the tests of disks and large messages. Simulated tests gain from a large young generation.
+ * quarter of the CPU time of the tests of disks and large messages. A larger heap would slow down each fork.
  */
 const LONG_RUN_NODE_FLAGS = [
   '--external-memory-accounted-in-global-limit',
-  '--initial-old-space-size=512',
-  '--min-semi-space-size=64',
-  '--max-semi-space-size=64',
+  '--initial-old-space-size=256',
+  '--min-semi-space-size=16',
+  '--max-semi-space-size=16',
 ];
 
 /**
