@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import { currentPlatform } from '../../client/connection/platform.ts';
 import { sleep } from '../../src/ports/clock.ts';
-import { long, slow } from '../shared/long.ts';
+import { long, sample, slow } from '../shared/long.ts';
 import { ProcessCluster } from '../shared/process-cluster.ts';
 import { isSimulated, simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
@@ -66,7 +66,7 @@ long.describe('the recipes over gRPC', function () {
   const flags = ['--heartbeat', '100', '--election-timeout', '500'];
 
   // Only the faults that affect connections.
-  for (const fault of ['is killed', 'is cut off'])
+  for (const fault of sample(['is killed', 'is cut off'], 1))
     describe(`when the leader ${fault}`, () => {
       const hasSwitchboard = fault === 'is cut off';
       // Declared first, so that the clients close before the nodes stop.

@@ -8,7 +8,7 @@ import { expect } from 'chai';
 import { generateKeyPair } from '../../client/age/age.ts';
 import { connect } from '../../client/client.ts';
 import { startStore } from '../../client/testing.ts';
-import { full, sample } from '../shared/long.ts';
+import { full, RUNS_FULL_TESTS, sample } from '../shared/long.ts';
 import { installPackages } from '../shared/npm.ts';
 import { skip } from '../shared/skip.ts';
 import type { Archives } from './archives.ts';
@@ -143,8 +143,8 @@ export function testBundlers(archives: Archives): void {
         target: 'node',
         entry: `./${entry}`,
         output: { path: join(project, 'out') },
-        // Minifying takes most of the time, so only one build does it.
-        optimization: { minimize: project.endsWith('alone') && entry === 'main.mjs' },
+        // Minifying takes most of the time, so only one build does it, and only with --full.
+        optimization: { minimize: RUNS_FULL_TESTS && project.endsWith('alone') && entry === 'main.mjs' },
       };
       const script = `require(${JSON.stringify(toolPath('webpack'))})(${JSON.stringify(config)}, (error, stats) => {
         if (error) throw error;

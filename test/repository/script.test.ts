@@ -19,7 +19,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify, stripVTControlCharacters } from 'node:util';
 import { expect } from 'chai';
 import { eventually } from '../shared/cluster.ts';
-import { long, slow } from '../shared/long.ts';
+import { full, long, slow } from '../shared/long.ts';
 import { isAlive } from '../shared/program.ts';
 import { skipWithoutProc } from '../shared/skip.ts';
 
@@ -460,24 +460,28 @@ long.describe('tools/build/raftline.mjs', function () {
       .and.not.contain('1-one');
   });
 
-  it('a test run ends with its ten most expensive files, and counts their child processes', async function () {
-    skipWithoutProc(this);
-    addReporter();
-    for (let file = 0; file < 11; file += 1) write(`test/cheap/${file}.test.ts`, "it('passes', () => {});\n");
-    write(
-      'test/parent.test.ts',
-      `import { execFileSync } from 'node:child_process';
+  full.it(
+    'a test run ends with its ten most expensive files, and counts their child processes',
+    async function () {
+      skipWithoutProc(this);
+      addReporter();
+      for (let file = 0; file < 11; file += 1)
+        write(`test/cheap/${file}.test.ts`, "it('passes', () => {});\n");
+      write(
+        'test/parent.test.ts',
+        `import { execFileSync } from 'node:child_process';
       it('waits', () => void execFileSync(process.execPath, ['-e', 'while (process.cpuUsage().user < 1e6);']));\n`,
-    );
-    const script = new Script(project, ['test']);
-    expect(await script.exit, script.output).to.equal(0);
-    const [, list = ''] = script.output.split('The most expensive files');
-    const rows = [...list.matchAll(/^ +([\d.]+) s {2}(\S+)$/gm)];
-    expect(rows).to.have.length(10);
-    const [[, seconds, file] = []] = rows;
-    expect(file, 'the most expensive file').to.equal('parent');
-    expect(Number(seconds), 'its CPU time').to.be.at.least(1);
-  });
+      );
+      const script = new Script(project, ['test']);
+      expect(await script.exit, script.output).to.equal(0);
+      const [, list = ''] = script.output.split('The most expensive files');
+      const rows = [...list.matchAll(/^ +([\d.]+) s {2}(\S+)$/gm)];
+      expect(rows).to.have.length(10);
+      const [[, seconds, file] = []] = rows;
+      expect(file, 'the most expensive file').to.equal('parent');
+      expect(Number(seconds), 'its CPU time').to.be.at.least(1);
+    },
+  );
 
   describe('selecting tests', () => {
     const { RAFTLINE_TEST, MOCHA_WORKER_ID, ...env } = process.env;
@@ -487,7 +491,7 @@ long.describe('tools/build/raftline.mjs', function () {
       write('test/quick/a.test.ts', "const title: string = 'is quick';\nit(title, () => {});\n");
       write(
         'test/slow/b.test.ts',
-        "import { long, slow } from '../shared/long.ts';\nlong.it('is slow', () => {});\n",
+        "import { full, long, slow } from '../shared/long.ts';\nlong.it('is slow', () => {});\n",
       );
     });
 

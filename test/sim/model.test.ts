@@ -8,7 +8,7 @@ import { compareStrings } from '../../sim/model/keys.ts';
 import { abbreviate, type ExpectedReply, matches } from '../../sim/model/replies.ts';
 import { tryOut } from '../../sim/model/trial.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
-import { IS_MUTATION_RUN, long, sampleSeeds } from '../shared/long.ts';
+import { full, IS_MUTATION_RUN, long, sampleSeeds } from '../shared/long.ts';
 import { applyLikeNode, LEVELS, startLog, type Workload } from './generated-log.ts';
 
 const COMMANDS_PER_STATE_CHECK = 20;
@@ -94,7 +94,7 @@ describe('the store compared with a reference model', () => {
     compareWithModel({ seed: 22, length: 200, bulkShare: 0.5 });
   });
 
-  long.it('the store agrees with the model for transactions that reach the work limits', function () {
+  full.it('the store agrees with the model for transactions that reach the work limits', function () {
     this.timeout(300_000);
     let missing = [`TOO_LARGE ${2 ** 21}`, `TOO_LARGE ${2 ** 32}`];
     for (let seed = 24; missing.length > 0 && seed <= 30; seed += 1) {

@@ -12,7 +12,7 @@ import { rebaseForNewCluster } from '../../server/state/new-cluster.ts';
 import { Store } from '../../server/state/store.ts';
 import { Rng } from '../../sim/core/rng.ts';
 import { abbreviate } from '../../sim/model/replies.ts';
-import { IS_MUTATION_RUN, long, sampleSeeds, slow } from '../shared/long.ts';
+import { full, IS_MUTATION_RUN, long, slow } from '../shared/long.ts';
 import { applyLikeNode, generateLog, LEVELS, type Workload } from './generated-log.ts';
 
 const HISTORY_SETTINGS: readonly HistoryBounds[] = [
@@ -103,11 +103,11 @@ describe('replaying a log across snapshots', () => {
     compareReplays({ seed: 42, length: 150, largeShare: 0.08 });
   });
 
-  long.it(
+  full.it(
     'replies and state do not depend on snapshots or local settings for additional random seeds',
     function () {
       this.timeout(300_000);
-      for (const seed of sampleSeeds(300, 307, 4))
+      for (let seed = 300; seed < 308; seed += 1)
         compareReplays({ seed, length: 1_500, level: LEVELS.at(-1 - (seed % 4)) ?? 1 });
       compareReplays({ seed: 400, length: 300, largeShare: 0.2 });
       compareReplays({ seed: 401, length: 200, bulkShare: 0.5 });

@@ -9,7 +9,7 @@
 import { expect } from 'chai';
 import { OUTLINE_NAME } from '../../../config/document/outline.ts';
 import { Rng } from '../../../sim/core/rng.ts';
-import { full, long } from '../../shared/long.ts';
+import { full } from '../../shared/long.ts';
 import { allLoads, describeLoad, sendOnce } from './workloads/load.ts';
 import { ProbedNode, TIMEOUT_MS } from './workloads/probed-node.ts';
 import { isRefusal } from './workloads/senders.ts';
@@ -36,7 +36,7 @@ const READS_AND_REMOVALS = [
   { op: 'txn', dryRun: true, then: [{ op: 'remove', prefix: DATA_PREFIX }] },
 ];
 
-long.describe('a large prefix on a small heap', function () {
+full.describe('a large prefix on a small heap', function () {
   this.timeout(LOADS === 'all' ? 0 : 3 * TIMEOUT_MS);
   const rng = new Rng(Number(SEED));
   const choose = <T>(items: readonly T[], count: string | number) =>
@@ -81,7 +81,7 @@ long.describe('a large prefix on a small heap', function () {
     });
   }
 
-  full.it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
+  it('a learner has room for the snapshot of a store that is full of long non-Latin keys', async () => {
     await node.fillWithLongKeys();
     await node.installSnapshot();
     await node.expectLearnerHasRoom();

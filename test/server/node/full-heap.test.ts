@@ -93,7 +93,7 @@ long.describe('a node whose memory fills up', function () {
     expect(await backUp()).to.be.above(150 * HALF_PAGE_VALUE.length);
   });
 
-  it('sessions that retain values of twice their size make the memory full in time', async () => {
+  full.it('sessions that retain values of twice their size make the memory full in time', async () => {
     await start(128, 1);
     const sessions: number[] = [];
     while (sessions.length < 20) sessions.push((await accept({ op: 'session' })).session);

@@ -109,7 +109,7 @@ long.describe('a node with little memory', function () {
     },
   );
 
-  it('read-only transactions are rejected before their retained results exhaust the heap', async () => {
+  full.it('read-only transactions are rejected before their retained results exhaust the heap', async () => {
     for (let batch = 0; batch < 80; batch += 1) {
       const then = Array.from({ length: 128 }, (_, index) => ({
         op: 'set',

@@ -8,7 +8,7 @@ import { baseKeyOf, formatBase, parseBase } from '../../../../config/document/ba
 import { parseAddress } from '../../../../src/wire/address.ts';
 import { LIMITS } from '../../../../src/wire/limits.ts';
 import { eventually } from '../../../shared/cluster.ts';
-import { long, slow } from '../../../shared/long.ts';
+import { full, long, slow } from '../../../shared/long.ts';
 import { cheapHash } from '../../../shared/passwords.ts';
 import { runInProcess } from '../../../shared/program.ts';
 import { simulated } from '../../../shared/simulated.ts';
@@ -126,7 +126,7 @@ describe(
         expect(sizes.filter(size => size % 2 === 1)).to.deep.equal([]);
       });
 
-      long.it('a revision that removes 140,000 keys is replicated', async function () {
+      full.it('a revision that removes 140,000 keys is replicated', async function () {
         this.timeout(180_000);
         let rev = 0;
         for (let batch = 0; batch < 10; batch += 1) {

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { quoteIfNeeded } from '../../../../cli/program/output.ts';
-import { long, slow } from '../../../shared/long.ts';
+import { full, long, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { skip } from '../../../shared/skip.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
@@ -294,7 +294,7 @@ describe(
         expect(await renderApp()).to.equal(`${name}=1\n`);
       });
 
-    long.it('Spring Boot binds the rendered file as it binds the source files', async function () {
+    full.it('Spring Boot binds the rendered file as it binds the source files', async function () {
       this.timeout(3 * TOOL_TIMEOUT_MS);
       const options = { cwd: SPRING_DIRECTORY, encoding: 'utf8', timeout: TOOL_TIMEOUT_MS } as const;
       const classPathFile = cluster.path('class-path');
