@@ -24,6 +24,9 @@ COPY --from=build /opt/raftline /usr/local
 # The user `node`. Kubernetes can verify runAsNonRoot only for a number.
 USER 1000:1000
 ENV RAFTLINE_DATA=/data
+# These lower the peak memory of a node under writes.
+ENV MALLOC_ARENA_MAX=1
+ENV NODE_OPTIONS=--max-semi-space-size=16
 VOLUME /data
 EXPOSE 7001 7080
 ENTRYPOINT ["tini", "--", "raftline"]

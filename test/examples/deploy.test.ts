@@ -48,6 +48,12 @@ describe('the files for deploying a node', () => {
       .and.not.match(/^RestartPreventExitStatus/m);
   });
 
+  it('the image and the unit have the same settings for memory', () => {
+    const settings = ['MALLOC_ARENA_MAX=1', 'NODE_OPTIONS=--max-semi-space-size=16'];
+    expect(read('deploy/Dockerfile').match(/(?<=^ENV ).*/gm)).to.include.members(settings);
+    expect(read('deploy/raftline.service').match(/(?<=^Environment=).*/gm)).to.have.members(settings);
+  });
+
   it('the pod meets the Pod Security level "restricted", and requests all the memory that it may use', () => {
     const objects = parseAllDocuments(read('deploy/kubernetes.yaml')).map(document => document.toJS());
     const { securityContext, containers } = objects.find(({ kind }) => kind === 'StatefulSet').spec.template

@@ -105,13 +105,15 @@ long.describe(
       for (const machine of site.founders) Object.assign(machine.env, { ...ADMIN, RAFTLINE_USER: 'admin' });
     }
 
-    /** The variables that the image sets. */
-    const imageEnv = () =>
+    /** The variables that the image or the unit sets. */
+    const variablesOf = (file: string) =>
       Object.fromEntries(
-        [...readProjectFile('examples/deploy/Dockerfile').matchAll(/^ENV (\w+)=(\S+)$/gm)].map(
-          ([, name, value]) => [name, value],
-        ),
+        [...readProjectFile(file).matchAll(/^(?:ENV |Environment=)(\w+)=(\S+)$/gm)].map(([, name, value]) => [
+          name,
+          value,
+        ]),
       );
+    const imageEnv = () => variablesOf('examples/deploy/Dockerfile');
 
     it('the systemd unit and its config file form a cluster, which a further node joins', async () => {
       const [, command = ''] =
@@ -122,6 +124,7 @@ long.describe(
         const text = number < 4 ? config : config.replace(/^nodes = .*/m, '').replace('# join', 'join');
         site.machine(number).write('/etc/raftline/raftline.conf', text.replace('id = n1', `id = n${number}`));
         site.machine(number).serveCommand = command;
+        Object.assign(site.machine(number).env, variablesOf('examples/deploy/raftline.service'));
       }
       await site.startFounders();
       await site.machine(4).start();
