@@ -87,8 +87,6 @@ export class Picture {
     this.#selectNode(undefined);
     this.#showReply('');
     elementById('prompt').hidden = source.execute === undefined;
-    // The next frame may be a while away, and the caption of the previous source must not stay until then.
-    setText(elementById('truth'), describeLeadership(source.scene));
   }
 
   /** Stops the calls of `onRefresh`. The cluster stays visible, and keeps running. */
@@ -106,7 +104,8 @@ export class Picture {
     elementById('ring').parentElement?.toggleAttribute('inert', this.#isBeginnerMode);
     classList.toggle('plain', this.#isBeginnerMode && this.#source.scene.stage < 4);
     for (const table of TABLES) classList.toggle(`with-${table}`, tables?.includes(table) === true);
-    this.#drawnSceneVersion = -1; // force a redraw, since the pane widths may have changed
+    // The next frame may be a while away, and a pane may have been drawn for another width or source.
+    this.#drawPanes(this.#source.scene);
   }
 
   get isStopped(): boolean {

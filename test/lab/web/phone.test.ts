@@ -158,6 +158,27 @@ long.describe(`the tours on a phone${CHROMIUM === undefined ? ` (${NO_BROWSER})`
     await page.locator('.log.down[aria-label*=" is down"] .committed').first().waitFor();
   });
 
+  it('a pane that a text brings into view is drawn for its width at once', async () => {
+    await page.evaluate(`location.hash = 'tour-8'`);
+    await page.locator('#guide h2:has-text("Stage 8:")').waitFor();
+    for (let step = 0; step < 2; step += 1) {
+      if (step > 0) await page.locator('#guide .main').dispatchEvent('click');
+      await page.locator('#guide .ask button').first().dispatchEvent('click');
+      await page.locator('#guide .main').dispatchEvent('click');
+      await runAtFullSpeed();
+      await page.locator('#guide .seen').waitFor();
+    }
+    // The next text shows the keys. Nodes share a cell only if a value is too wide for one column.
+    const keys = await page.evaluate(`{
+      const pane = document.getElementById('keys');
+      const wasVisible = pane.checkVisibility();
+      document.querySelector('#guide .main').click();
+      const count = selector => pane.querySelectorAll(selector).length;
+      ({ wasVisible, isVisible: pane.checkVisibility(), hasRows: count('tbody tr') > 0, sharedCells: count('[colspan]') });
+    }`);
+    expect(keys).to.deep.equal({ wasVisible: false, isVisible: true, hasRows: true, sharedCells: 0 });
+  });
+
   it('the marks of the logs scroll behind the bar at the bottom', async () => {
     await page.evaluate(`location.hash = 'stage-8'`);
     await page.locator('#prompt').waitFor();
