@@ -333,6 +333,22 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(script.output).to.contain('interrupted').and.not.contain('go online');
   });
 
+  it('a signal that arrives just as npm starts stops npm too', async () => {
+    rmSync(join(project, 'node_modules'));
+    write('npm', '#!/bin/sh\nexec sleep 5\n');
+    chmodSync(join(project, 'npm'), 0o755);
+    // Node.js announces a child process from inside `spawn`.
+    const preload = `process.getBuiltinModule('node:diagnostics_channel')
+      .subscribe('child_process', () => process.kill(process.pid, 'SIGTERM'));`;
+    const script = new Script(project, ['build'], {
+      ...process.env,
+      PATH: `${project}:${process.env.PATH}`,
+      NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(preload)}`,
+    });
+    expect(await script.exit, script.output).to.equal(143);
+    expect(script.output).to.contain('interrupted');
+  });
+
   describe('the launcher', () => {
     const run = (command: string, ...args: string[]) => promisify(execFile)(command, args, { cwd: project });
     const npx = () => run('npx', '--offline', '--cache', join(project, '.npm'), 'raftline');

@@ -49,8 +49,6 @@ export const npm = isWindows
  */
 export function run(command, args, { isGroup = false, until, cwd = root, stdio = 'inherit' } = {}) {
   return new Promise(resolve => {
-    const child = spawn(command, args, { cwd, stdio, detached: isGroup && !isWindows });
-    void until?.then(() => child.kill());
     /** @type {NodeJS.Signals | undefined} */
     let forwarded;
     const forward = (/** @type {NodeJS.Signals} */ signal) => {
@@ -61,7 +59,10 @@ export function run(command, args, { isGroup = false, until, cwd = root, stdio =
       else if (signal !== 'SIGINT' || !process.stdin.isTTY) child.kill(signal);
     };
     const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'];
+    // Listen first, or a signal could end this process and leave the child running.
     for (const signal of signals) process.on(signal, forward);
+    const child = spawn(command, args, { cwd, stdio, detached: isGroup && !isWindows });
+    void until?.then(() => child.kill());
     const done = (/** @type {number} */ code) => {
       for (const signal of signals) process.off(signal, forward);
       if (isGroup && !isWindows) killGroup(child, 'SIGKILL');

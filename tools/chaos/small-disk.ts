@@ -21,15 +21,15 @@ export async function runWithMounts(): Promise<number | undefined> {
   if (!(await succeeds('unshare', [...UNSHARE_FLAGS, 'mount', '-t', 'tmpfs', 'none', '/mnt'])))
     return undefined;
   const args = [...UNSHARE_FLAGS, process.execPath, ...process.execArgv, ...process.argv.slice(1)];
-  const child = spawn('unshare', args, {
-    stdio: 'inherit',
-    env: { ...process.env, [MOUNT_NAMESPACE_ENV]: '1' },
-  });
   // Ctrl-C in a terminal reaches the child, too. Other signals must be passed on.
   const forwardSignal = (signal: NodeJS.Signals) => {
     if (signal !== 'SIGINT') child.kill(signal);
   };
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, forwardSignal);
+  const child = spawn('unshare', args, {
+    stdio: 'inherit',
+    env: { ...process.env, [MOUNT_NAMESPACE_ENV]: '1' },
+  });
   return new Promise(resolve => {
     child.on('exit', (status, signal) =>
       resolve(status ?? 128 + (constants.signals[signal ?? 'SIGKILL'] ?? 0)),
