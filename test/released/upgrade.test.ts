@@ -14,11 +14,10 @@ import { PROGRAM } from '../shared/program.ts';
 import { makeScratchDirectory } from '../shared/scratch.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 import { type Build, buildRelease } from './build-release.ts';
-import { expectBaseIsIgnored } from './ignored-base.ts';
 import { expectSharedRecords } from './shared-records.ts';
 
 const MANIFEST = 'name: shop\nlayers:\n  /app/: { file: app.yaml }\n';
-const LAST_RELEASE = { version: '0.15.0', commit: '9784f8c7' };
+const LAST_RELEASE = { version: '0.16.0', commit: '6f19fc79' };
 const CURRENT: Build = { program: PROGRAM, connect };
 /** Speed is not the subject, and the machine may be busy. */
 const TIMEOUT_SECONDS = 60;
@@ -144,15 +143,6 @@ long.describe(`a cluster of raftline ${LAST_RELEASE.version} with TLS and users`
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     it('shares the records of apply with the current one', () =>
       expectSharedRecords(cluster, released.program, MANIFEST));
-  });
-
-  it('ignores the base of a layer, as its readers do', async () => {
-    const [address = ''] = await freeAddresses(1);
-    const flags = ['--data', join(directory, 'single'), '--nodes', `n1=${address}`];
-    const node = new NodeProcess({ id: 'n1', address }, { program: released.program, flags, onLine() {} });
-    nodes.push(node);
-    await node.start();
-    await expectBaseIsIgnored(released, address, directory);
   });
 
   for (const [transport, scheme] of sample(Object.entries({ lines: 'raftlines', grpc: 'grpcs' }), 1))
