@@ -41,15 +41,16 @@ export const apply = clientCommand({
   hasSession: true,
   about: 'makes prefixes and their policies equal to the files of raftline.yaml',
   usage:
-    'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--strict] [--overwrite] [--prune] [-m TEXT] [--yes]',
+    'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--strict] [--overwrite] [--ignore-history] [--prune] [-m TEXT] [--yes]',
   details: `raftline.yaml names a file for each layer, as docs/reference/apply.md describes. Without a PREFIX, all layers are
 applied.
 
 The command shows the members that differ, asks for confirmation at a terminal, and commits all data in one revision. It removes
 the keys that a file lacks, and needs no secret key.
 
-It writes nothing and exits with 2 if a file has a problem, and with 1 if it would undo a change that the files lack. Put
-that change into the file, or pass --overwrite. This check reads the git history, so a CI job must fetch it.
+It writes nothing and exits with 2 if a file has a problem, and with 1 if it would undo a change that the files lack. If
+that change was made in the store, put it into the file, or pass --overwrite. If it was applied from files that this checkout has
+not seen, pull them, or pass --ignore-history. This check reads the git history, so a CI job must fetch it.
 
 docs/guides/security.md lists the permissions that it needs.
 

@@ -15,6 +15,7 @@ import { pagesOf } from '../../program/command-context.ts';
 import { printError, quoteIfNeeded } from '../../program/output.ts';
 import type { ApplyInvocation } from './flags.ts';
 import { describeGap } from './git-checkout.ts';
+import type { Objection } from './objections.ts';
 import type { GitSource } from './read-source.ts';
 import { hasFile, locateIn, type SelectedPlan } from './selection.ts';
 
@@ -33,46 +34,40 @@ const REMEDIES = {
   drift: 'put these changes into the files to keep them',
 };
 
-/** Prints what the run would undo, and resolves with whether it may go on. */
+/** Prints what the run would undo. */
 export async function reviewDrift(
   { flags }: ApplyInvocation,
   client: Client,
   { name, missingHistory }: GitSource,
   plans: readonly SelectedPlan[],
-): Promise<boolean> {
+): Promise<Objection[]> {
+  const objections: Objection[] = [];
   if (flags.strict && missingHistory !== undefined) {
     const finding = `--strict needs the whole history, but ${missingHistory}`;
-    if (flags['dry-run'] || flags.overwrite) warn(finding);
-    else {
-      printError(`apply: nothing was written; ${finding}`);
-      return false;
-    }
+    if (flags['dry-run'] || flags['ignore-history']) warn(finding);
+    else objections.push({ override: 'ignore-history', remedy: finding, undoes: false });
   }
-  const remedies = new Set<string>();
+  const object = (override: Objection['override'], remedy: string): void => {
+    objections.push({ override, remedy, undoes: true });
+  };
   for (const plan of plans) {
-    const { layer, conflict, drift } = plan;
-    if (conflict !== undefined) {
+    const { layer, conflicts = [], drift } = plan;
+    for (const conflict of conflicts) {
       const finding = `${layer.location}: ${layer.prefix} ${describeConflict(conflict)}`;
       const remedy = remedyFor(conflict);
       // The branch of a pull request may lack a change that its merge will have.
       if (flags['dry-run'] && conflict.code === 'not-seen') warn(`${finding}; ${remedy}`);
       else {
         printError(`apply: ${finding}`);
-        if (name === undefined && conflict.code === 'other-name') remedies.add(REMEDIES.unnamed);
-        remedies.add(remedy);
+        if (name === undefined && conflict.code === 'other-name') object('overwrite', REMEDIES.unnamed);
+        object(conflict.code === 'not-seen' ? 'ignore-history' : 'overwrite', remedy);
       }
     }
     if (countOf(drift) === 0) continue;
     for (const line of await describeDrift(client, plan, !flags.overwrite)) printError(`apply: ${line}`);
-    remedies.add(REMEDIES.drift);
+    object('overwrite', REMEDIES.drift);
   }
-  if (remedies.size === 0) return true;
-  printError(
-    flags.overwrite
-      ? 'apply: --overwrite undoes these changes'
-      : `apply: nothing was written; ${[...remedies].join('; ')}, or add --overwrite to undo them`,
-  );
-  return Boolean(flags.overwrite);
+  return objections;
 }
 
 function describeConflict(conflict: ProvenanceConflict): string {

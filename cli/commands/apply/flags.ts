@@ -9,7 +9,11 @@ export const APPLY_FLAGS = {
     type: 'boolean',
     about: 'stop outside git and in a shallow clone, even if nothing would be undone',
   },
-  overwrite: { type: 'boolean', about: 'also undo the changes of others, and list them' },
+  overwrite: { type: 'boolean', about: 'also undo the changes that were made in the store, and list them' },
+  'ignore-history': {
+    type: 'boolean',
+    about: 'apply files that are, or may be, older than the applied ones',
+  },
   prune: {
     type: 'boolean',
     about: 'remove the keys, policy and record of the layers that have left a manifest with a name',

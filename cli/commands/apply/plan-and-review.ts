@@ -22,6 +22,7 @@ import { reviewDrift } from './drift.ts';
 import type { ApplyInvocation } from './flags.ts';
 import { printInheritedDiff } from './inherited-diff.ts';
 import { printLayerDiff } from './layer-diff.ts';
+import { settleObjections } from './objections.ts';
 import { describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
 import type { GitSource } from './read-source.ts';
 import { describeRecipientChanges } from './recipients.ts';
@@ -78,9 +79,11 @@ export async function planAndReview(
   }
   printPlanWarnings(filePlans);
   for (const warning of describeRecipientChanges(plans, policies)) warn(warning);
-  // --overwrite overrides both, so each is reported even if the other one stops the run.
-  const keepsEnvironmentsWhole = await reviewStrayValues(invocation, run, environments, files);
-  return (await reviewDrift(invocation, client, source, plans)) && keepsEnvironmentsWhole ? plans : undefined;
+  const objections = [
+    ...(await reviewStrayValues(invocation, run, environments, files)),
+    ...(await reviewDrift(invocation, client, source, plans)),
+  ];
+  return settleObjections(invocation, objections) ? plans : undefined;
 }
 
 /** Goes by the patterns and the bases of both the manifest and the store. */

@@ -31,7 +31,7 @@ export function readRunSource(
     checkout: reader.checkout,
     failure: reader.failure,
     files,
-    overwrites: Boolean(flags.overwrite),
+    ignoresHistory: Boolean(flags['ignore-history']),
     // An --overwrite that is meant for one layer must not take over the others.
     takesOver: Boolean(flags.overwrite) && args.length > 0,
     missingHistory: reader.describeMissingHistory(),

@@ -18,16 +18,16 @@ import { formatTruncatedList } from '../../formats/tree.ts';
 import { type LayerFile, readLayerValues } from '../../manifest/layer-files.ts';
 import type { Layer } from '../../manifest/manifest.ts';
 import { warn } from '../../manifest/problems.ts';
-import { printError } from '../../program/output.ts';
 import type { ApplyInvocation } from './flags.ts';
+import type { Objection } from './objections.ts';
 
-/** Prints the stray values of a run, and resolves with whether it may go on. `files` has those that are already read. */
+/** Objects to the stray values of a run, or warns of them. `files` has those that are already read. */
 export async function reviewStrayValues(
   { flags }: ApplyInvocation,
   run: Run<Layer>,
   environments: readonly Environment<Layer>[],
   files: ReadonlyMap<string, LayerFile>,
-): Promise<boolean> {
+): Promise<Objection[]> {
   const selected = run.plans.map(({ layer }) => layer.prefix);
   const needed = new Set(selected);
   const reader = new FileReader(files);
@@ -45,15 +45,14 @@ export async function reviewStrayValues(
     places.push(`${formatTruncatedList(paths)} in ${layer.prefix}`);
     for (const { prefix } of await findLagging(run, others, reader, paths)) needed.add(prefix);
   }
-  if (places.length === 0) return true;
+  if (places.length === 0) return [];
   const together = run.layers.flatMap(({ prefix }) => (needed.has(prefix) ? quoteForShell(prefix) : []));
   const finding = `without the other layers, this run changes ${places.join(', and ')} to what the files do not say; run raftline apply ${together.join(' ')}`;
   if (flags['dry-run'] || flags.overwrite) {
     warn(finding);
-    return true;
+    return [];
   }
-  printError(`apply: nothing was written; ${finding}, or add --overwrite`);
-  return false;
+  return [{ override: 'overwrite', remedy: finding, undoes: false }];
 }
 
 /** The layers whose files differ from the store in their base, or at, above or below these paths. Failing that, all. */

@@ -65,11 +65,14 @@ export class LayerSource {
   }
 
   /** Why a change from the files with these roles could undo the work of the run that was recorded. */
-  conflictOf(changed: readonly FileRole[]): ProvenanceConflict | undefined {
+  conflictsOf(changed: readonly FileRole[]): ProvenanceConflict[] {
     const { name = '', commit } = this.#recorded;
-    if (this.isForeign) return { code: 'other-name', name };
+    const conflicts: ProvenanceConflict[] = this.isForeign ? [{ code: 'other-name', name }] : [];
+    // The other name may be that of this manifest in a later commit, so the history counts too.
     const file = this.#findNotSeen(this.#withManifestIfMoved(changed));
-    return file && { code: 'not-seen', commit, hasSeenCommit: this.#hasSeenCommit, ...file };
+    if (file !== undefined)
+      conflicts.push({ code: 'not-seen', commit, hasSeenCommit: this.#hasSeenCommit, ...file });
+    return conflicts;
   }
 
   /** Whether the run may be older than the recorded one, and has not seen one of these files. */
@@ -121,19 +124,19 @@ export class LayerSource {
     return roles.map(role => this.#files[role]).find(({ knowledge }) => knowledge.is !== 'seen');
   }
 
-  /** Files without a history have no date, so only `overwrites` says that they are the newer ones. */
+  /** Files without a history have no date, so only `ignoresHistory` says that they are the newer ones. */
   #mayBeOlder(): boolean {
-    const { checkout, overwrites } = this.#run;
+    const { checkout, ignoresHistory } = this.#run;
     if (checkout !== undefined) return this.#relation === 'older';
-    return this.#recorded.commit !== undefined && !this.#hasSeenCommit && !overwrites;
+    return this.#recorded.commit !== undefined && !this.#hasSeenCommit && !ignoresHistory;
   }
 
   /** A run without a checkout keeps the recorded commit, which still protects the generated files. */
   #keptCommit(): Commit | undefined {
     const { commit } = this.#recorded;
-    const { checkout, failure, overwrites } = this.#run;
+    const { checkout, failure, ignoresHistory } = this.#run;
     const isOutside = checkout === undefined && failure === undefined;
-    return commit && isOutside && overwrites ? { ...commit, isOutside } : commit;
+    return commit && isOutside && ignoresHistory ? { ...commit, isOutside } : commit;
   }
 
   /** For a file that equals the store. An old file must not be recorded as if it were new: everybody has seen it. */

@@ -54,7 +54,7 @@ export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Revi
   /** The revision of the last `apply`, or 0. */
   readonly appliedRev: number;
   /** Set only if the run changes the layer or takes it over. */
-  readonly conflict?: ProvenanceConflict | undefined;
+  readonly conflicts?: readonly ProvenanceConflict[];
   /** Undefined if the layer, its policy and their digests all stay as they are. */
   readonly recordWrite?: Write | undefined;
   /** Without a `recordWrite`, these need no condition but their own guards. */
@@ -125,9 +125,12 @@ export async function planLayers<Layer extends WantedLayer>(
 }
 
 /** A manifest may list another one's layer, to build on it. Its runs go on while that layer only lacks its base. */
-function leavesBaseToOwner({ conflict, writes, changes }: LayerPlan, { takesOver }: RunSource): boolean {
+function leavesBaseToOwner(
+  { conflicts = [], writes, changes }: LayerPlan,
+  { takesOver }: RunSource,
+): boolean {
   return (
-    conflict?.code === 'other-name' &&
+    conflicts.some(({ code }) => code === 'other-name') &&
     !takesOver &&
     changes.settings.length === 0 &&
     writes.every(({ key, before }) => isBaseKey(key) && before === undefined)
@@ -239,7 +242,7 @@ function changedRolesOf(
   return FILE_ROLES.filter(role => ofWrites.includes(role) || roles.includes(role));
 }
 
-type RecordPlan = Pick<LayerPlan, 'conflict' | 'recordWrite' | 'provenanceWrites' | 'isOptional'>;
+type RecordPlan = Pick<LayerPlan, 'conflicts' | 'recordWrite' | 'provenanceWrites' | 'isOptional'>;
 
 const KEEP_RECORD: RecordPlan = { recordWrite: undefined, provenanceWrites: [] };
 
@@ -263,7 +266,7 @@ function planRecord(
   });
   if (changed.length > 0 || (source.isForeign && run.takesOver))
     return {
-      conflict: isFirstRun ? undefined : source.conflictOf(changed),
+      conflicts: isFirstRun ? [] : source.conflictsOf(changed),
       ...rewrite(source.provenanceAfterChange(changed, drifted)),
     };
   // New digests would let the next run of the owner, or of a newer checkout, undo a change that was made in the store.
@@ -288,7 +291,7 @@ function planRecordRemoval({ target, record, provenance }: StoredLayer, source: 
       { op: 'txn' },
     );
   return {
-    conflict: new LayerSource(source, target.base, recorded).conflictOf(['layer', 'manifest']),
+    conflicts: new LayerSource(source, target.base, recorded).conflictsOf(['layer', 'manifest']),
     recordWrite: { key: record.key, before: record, after: undefined, guard: record.mod },
     provenanceWrites: provenanceWritesOf(provenance, {}, 0),
   };

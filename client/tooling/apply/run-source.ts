@@ -25,7 +25,7 @@ export interface RunSource {
   /** By the prefix of their layer. */
   readonly files?: ReadonlyMap<string, ByRole<RunFile> | undefined>;
   /** Whether the run may replace what it has not seen. */
-  readonly overwrites?: boolean;
+  readonly ignoresHistory?: boolean;
   /** Whether the run takes over the layers of another name even if it does not change them. */
   readonly takesOver?: boolean;
 }

@@ -132,7 +132,7 @@ describe(
         git('branch', 'old');
       });
 
-      long.it('stops an old checkout until it overwrites, and only warns in a dry run', async () => {
+      long.it('stops an old checkout until it ignores the history, and only warns in a dry run', async () => {
         await deploy(2);
         git('checkout', 'old');
         await repo.expectNoWrite(
@@ -141,8 +141,26 @@ describe(
           '--yes',
         );
         await repo.expectNoWrite(0, `warning: ${MISSING}`, '--dry-run');
-        expect(await repo.overwrite()).to.include(MISSING);
+        expect(await repo.ignoreHistory()).to.include(MISSING);
         await deploy(3);
+      });
+
+      long.it('needs one flag for an old checkout and another for a change in the store', async () => {
+        await deploy(2);
+        await cluster.run('set', '/app/extra', 'emergency');
+        git('checkout', 'old');
+        await repo.expectNoWrite(1, 'or add --ignore-history --overwrite to undo them');
+        await repo.expectNoWrite(1, 'or add --ignore-history to undo them', '--overwrite');
+        await repo.expectNoWrite(1, 'or add --overwrite to undo them', '--ignore-history');
+        await repo.overwrite('--ignore-history');
+      });
+
+      long.it('stops the --overwrite of a checkout from before its manifest was renamed', async () => {
+        repo.setName('billing');
+        commit(2);
+        await repo.overwrite();
+        git('checkout', 'old');
+        await repo.expectNoWrite(1, 'or add --ignore-history to undo them', '--overwrite');
       });
 
       long.it('stops a newer commit on an old branch, even if it changes only the policy', async () => {
@@ -212,7 +230,7 @@ describe(
           const record = JSON.parse((await client.get(RECORD)).value ?? '');
           await client.set(RECORD, JSON.stringify({ ...record, version: record.version + 1 }));
         },
-        'a change from outside git': () => outsideGit(() => repo.overwrite()),
+        'a change from outside git': () => outsideGit(() => repo.ignoreHistory()),
       }))
         long.it(`catches up with the commit that has ${subject}`, async () => {
           writeSize(2);
@@ -264,28 +282,28 @@ describe(
           await repo.expectNoWrite(1, OUTSIDE);
         });
 
-      long.it('stops files outside git until they overwrite once', async () => {
+      long.it('stops files outside git until they ignore the history once', async () => {
         await outsideGit(async () => {
           expect(await repo.apply()).to.equal(UP_TO_DATE);
           writeSize(2);
           expect(await repo.expectNoWrite(1, OUTSIDE)).not.to.include('pull');
           await repo.expectNoWrite(0, `warning: ${MISSING}`, '--dry-run');
-          await repo.overwrite();
+          await repo.ignoreHistory();
           writeSize(3);
           expect(await repo.apply()).to.include('size: 2 -> 3');
         });
       });
 
-      long.it('counts an --overwrite from outside git for a layer that it does not change', async () => {
+      long.it('counts an --ignore-history from outside git for a layer that it does not change', async () => {
         await outsideGit(async () => {
-          await repo.apply('--overwrite');
+          await repo.apply('--ignore-history');
           writeSize(2);
           await repo.apply();
         });
       });
 
       long.it('does not take a failure of git for files outside git', async () => {
-        await outsideGit(() => repo.apply('--overwrite'));
+        await outsideGit(() => repo.apply('--ignore-history'));
         writeSize(2);
         await withFailingGit('ls-files', () => repo.expectNoWrite(1, 'make git log work'));
       });
@@ -296,7 +314,7 @@ describe(
           async () => {
             repo.setName(name);
             writeSize(2);
-            await outsideGit(() => repo.overwrite());
+            await outsideGit(() => (name ? repo.ignoreHistory() : repo.overwrite('--ignore-history')));
             commit(3);
             await repo.expectNoWrite(1, UNCOMMITTED);
             commit(2);
@@ -310,7 +328,7 @@ describe(
         git('rm', '--cached', 'app.yaml');
         await deploy(2);
         writeSize(3);
-        await outsideGit(() => repo.overwrite());
+        await outsideGit(() => repo.ignoreHistory());
         commit(4);
         await repo.expectNoWrite(1, UNCOMMITTED);
         await deploy(3);
@@ -355,7 +373,7 @@ describe(
         await cluster.client().remove({ prefix: '/' });
         for (const size of [2, 3]) {
           commit(size);
-          await withFailingGit('ls-files', () => repo.run(['apply', '--overwrite']));
+          await withFailingGit('ls-files', () => repo.run(['apply', '--ignore-history']));
         }
         git('checkout', 'HEAD~');
         await repo.expectNoWrite(1, UNSEEN);
@@ -445,7 +463,7 @@ describe(
             commit(1);
             if (isShallow) {
               cloneShallow('fix');
-              await repo.overwrite();
+              await repo.ignoreHistory();
               returnToFullClone();
             } else await repo.apply();
             git('checkout', 'main');
@@ -529,7 +547,7 @@ describe(
       long.it('records a revert after a run that lacked its history', async () => {
         commit(2);
         cloneShallow('main');
-        await repo.overwrite();
+        await repo.ignoreHistory();
         returnToFullClone();
         for (const size of [3, 2]) commit(size);
         await repo.apply();
@@ -720,6 +738,10 @@ describe(
       long.it('is required by --strict', async () => {
         rmSync(repo.path('.git'), { recursive: true });
         await repo.expectNoWrite(1, 'git has no history of raftline.yaml', '--strict');
+        await repo.expectNoWrite(1, 'or add --ignore-history', '--strict', '--overwrite');
+        await cluster.run('set', '/app/size', '2');
+        await repo.expectNoWrite(1, 'or add --ignore-history --overwrite', '--strict');
+        await repo.overwrite('--strict', '--ignore-history');
       });
 
       long.it('alone decides if the version of a file is malformed', async () => {

@@ -101,6 +101,14 @@ layers:
     return err;
   }
 
+  /** Like `overwrite`, for files that may be outdated. */
+  async ignoreHistory(): Promise<string> {
+    const { status, err } = await this.run(['apply', '--ignore-history']);
+    expect(err).to.include('--ignore-history undoes these changes');
+    expect(status, err).to.equal(0);
+    return err;
+  }
+
   /** Expects a run that prints `text` on standard error, writes nothing and shows no secret. */
   async expectNoWrite(expectedStatus: number, text: string, ...args: string[]): Promise<string> {
     const client = (this.#cluster as TestCluster).client();

@@ -85,7 +85,7 @@ async function play(cluster: TestCluster, rng: Rng): Promise<void> {
     if (verdict === 'stops') expect(result, context).to.include({ status: 1 });
     if (result.status !== 0 && rng.chance(0.3)) {
       story.push('  and overwrites');
-      result = await run('--overwrite');
+      result = await run('--overwrite', '--ignore-history');
     }
     // Without git, a run that changes nothing cannot show that it is newer than a rollback.
     const isUnrecorded = result.err.includes('cannot record') && result.out.includes('nothing was written');

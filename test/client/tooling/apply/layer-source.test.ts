@@ -58,7 +58,7 @@ function sourceOf(
 
 /** Why the run may not change the layer: "unseen", "unseen commit", or the cause of "unknown". */
 function findingOf(...args: Parameters<typeof sourceOf>): string | undefined {
-  const conflict = sourceOf(...args).conflictOf(['layer']);
+  const [conflict] = sourceOf(...args).conflictsOf(['layer']);
   if (conflict?.code !== 'not-seen') return conflict?.code;
   if (conflict.knowledge.is === 'unknown') return conflict.knowledge.cause;
   return conflict.isJudgedByCommit ? 'unseen commit' : 'unseen';
@@ -285,13 +285,13 @@ describe('a checkout that has seen the file of a layer, but not the applied mani
 
   it('may change the members, and leaves the manifest in the record', () => {
     const source = sourceWith(tracked('a b'));
-    expect(source.conflictOf(['layer'])).to.equal(undefined);
+    expect(source.conflictsOf(['layer'])).to.deep.equal([]);
     expect(source.provenanceAfterChange(['layer'], []).files?.manifest).to.equal(appliedManifest);
   });
 
   it('may not take the members from another file', () => {
     const source = sourceWith({ ...tracked('a b'), path: 'other.yaml' });
-    expect(source.conflictOf(['layer'])).to.include({ code: 'not-seen', applied: appliedManifest });
+    expect(source.conflictsOf(['layer'])[0]).to.include({ code: 'not-seen', applied: appliedManifest });
   });
 
   it('does not record a change in the store that includes the policy', () => {
