@@ -7,6 +7,7 @@ import {
   type Run,
 } from '../../../client/tooling/apply/environments.ts';
 import { type LayerPlan, planLayers, stackOf } from '../../../client/tooling/apply/plan-layers.ts';
+import { withoutRedundantDrift } from '../../../client/tooling/apply/redundant-overrides.ts';
 import { StoredLayers } from '../../../client/tooling/apply/stored-layers.ts';
 import { chainOf, layerOfBaseKey } from '../../../config/document/base.ts';
 import { loadJsonParser } from '../../formats/settings.ts';
@@ -79,9 +80,13 @@ export async function planAndReview(
   }
   printPlanWarnings(filePlans);
   for (const warning of describeRecipientChanges(plans, policies)) warn(warning);
+  const storedStacks = new Map(environments.map(({ layer, before }) => [layer.prefix, before]));
+  const judged = plans.map(plan =>
+    withoutRedundantDrift(plan, storedStacks.get(plan.layer.prefix), parseJson),
+  );
   const objections = [
     ...(await reviewStrayValues(invocation, run, environments, files)),
-    ...(await reviewDrift(invocation, client, source, plans)),
+    ...(await reviewDrift(invocation, client, source, judged)),
   ];
   return settleObjections(invocation, objections) ? plans : undefined;
 }

@@ -25,7 +25,7 @@ import {
   type Texts,
 } from './members.ts';
 import { type Provenance, parseProvenance, provenanceWritesOf } from './provenance.ts';
-import { driftOf, isRecorded, recordWriteOf, unrecordedRolesOf } from './record.ts';
+import { driftOf, extraKeysOf, isRecorded, recordWriteOf, unrecordedRolesOf } from './record.ts';
 import { FILE_ROLES, type FileRole, type RunSource } from './run-source.ts';
 
 export interface WantedLayer {
@@ -51,6 +51,8 @@ export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Revi
   readonly changes: LayerChanges;
   /** Those of `changes` that undo a change made in the store. */
   readonly drift: LayerChanges;
+  /** The keys in `drift` that stop the run only if they give readers another value than the bases do. */
+  readonly extraKeys: ReadonlySet<string>;
   /** The revision of the last `apply`, or 0. */
   readonly appliedRev: number;
   /** Set only if the run changes the layer or takes it over. */
@@ -197,6 +199,7 @@ function planLayer<Layer extends WantedLayer>(
     changes,
     // `remove --prefix` takes the base's key with it, and nobody means that as a change of the base.
     drift: { ...drift, members: drift.members.filter(({ path }) => hasBaseKey || path !== BASE_PATH) },
+    extraKeys: extraKeysOf(record, drift),
     appliedRev: record.mod,
     ...(removal
       ? planRecordRemoval(storedLayer, source)

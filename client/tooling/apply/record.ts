@@ -83,6 +83,17 @@ export function driftOf(entry: Entry, stored: LayerState, wanted: LayerState): L
   };
 }
 
+/** The stored keys in `drift` whose absence would be no drift: the last run did not write them, or this one removes them. */
+export function extraKeysOf(entry: Entry, drift: LayerChanges): Set<string> {
+  const record = drift.members.length === 0 ? undefined : parseRecord(entry);
+  if (record === undefined) return new Set();
+  const recorded = new Map(record.members);
+  const extras = drift.members.filter(
+    ({ path, after }) => after === undefined || !recorded.has(digestOf(path)),
+  );
+  return new Set(extras.flatMap(({ before }) => before?.key ?? []));
+}
+
 function unrecorded(changes: readonly MemberChange[], digests: Digests): MemberChange[] {
   const recorded = new Map(digests);
   return changes.filter(({ path, before, after }) => {
