@@ -20,10 +20,13 @@ export function checkAmbiguousValues(file: LayerFile, problems: Problems, stored
   const { isMasked } = writingRulesOf([policy, ...(stored?.policies ?? [])], prefix);
   const changes = new Map(stored?.changes.map(change => [change.after?.key, change]));
   for (const ambiguity of source.ambiguities) {
-    const { literal, path, text } = ambiguity;
+    const { literal, path, place, text } = ambiguity;
     if (stored !== undefined && !isNew(ambiguity, changes.get(prefix + path))) continue;
     const advice = describeAmbiguity(ambiguity, isMasked(path, text));
-    problems.add(`${source.path}:${literal.line}`, `${prefix}${path} ${advice}`);
+    // The items of a list have one path.
+    const subject = { prefix, path: [path, ...place].join('/') };
+    if (!problems.concern(prefix + subject.path))
+      problems.add(`${source.path}:${literal.line}`, `${prefix}${path} ${advice}`, subject);
   }
 }
 

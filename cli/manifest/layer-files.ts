@@ -1,6 +1,6 @@
 /* Converts the files of layers to keys, and stops wherever that would take a guess. It needs no cluster. */
 
-import { isSecretKey, isToken, resolveTokens, type SecretFault } from '../../client/tooling/apply/tokens.ts';
+import { isSecretKey, isToken } from '../../client/tooling/apply/tokens.ts';
 import { KEPT_VALUE } from '../../config/document/sensitive.ts';
 import { type ConfigNode, isBlank, Literal } from '../../config/document/tree.ts';
 import { isSwitch } from '../../config/engine/secrets.ts';
@@ -10,6 +10,7 @@ import { quoteForShell } from '../../src/wire/shell.ts';
 import { writingRulesOf } from '../review/schemas.ts';
 import type { Layer } from './manifest.ts';
 import { Problems } from './problems.ts';
+import { describeFault, ENCRYPT_ALL_ADVICE, resolveSecrets } from './secret-faults.ts';
 import { describeFileError, formatOf, locate, readSourceFile, type SourceFile } from './source-file.ts';
 
 export interface LayerFile extends Layer {
@@ -18,7 +19,7 @@ export interface LayerFile extends Layer {
   readonly values: ReadonlyMap<string, string>;
 }
 
-/** The files of some layers and of their bases, by prefix. */
+/** The files of some layers and of their bases, by prefix. It lacks those that cannot be read. */
 export async function readLayerFiles(
   layers: readonly Layer[],
   problems: Problems,
@@ -27,21 +28,20 @@ export async function readLayerFiles(
   for (const layer of new Set(layers.flatMap(layer => [...layer.bases, layer]))) {
     const source = await readSourceOf(layer, problems);
     if (source === undefined) continue;
-    const file = { ...layer, source, values: valuesOf(layer, source, problems) };
-    const bases = layer.bases.flatMap(({ prefix }) => files.get(prefix)?.source ?? []);
+    const file = toLayerFile(layer, source, problems);
+    files.set(layer.prefix, file);
+    const bases = basesOf(layer, files);
+    if (bases === undefined) continue;
     checkBareNames(file, bases, problems);
     checkInheritedSecrets(file, bases, problems);
-    files.set(layer.prefix, file);
   }
-  problems.stopIfAny();
   return files;
 }
 
 /** What a layer's file would store, whatever its problems are. Undefined if it cannot be read. */
 export async function readLayerValues(layer: Layer): Promise<LayerFile['values'] | undefined> {
-  const ignored = new Problems('apply');
-  const source = await readSourceOf(layer, ignored);
-  return source && valuesOf(layer, source, ignored);
+  const source = await readSourceOf(layer, new Problems('apply'));
+  return source && resolveSecrets(layer, source).values;
 }
 
 export async function readSourceOf(
@@ -51,7 +51,8 @@ export async function readSourceOf(
   try {
     return await readSourceFile(file, { shape: writingRulesOf([policy], prefix).shape, profiles });
   } catch (error) {
-    problems.add(location, describeFileError(error, file));
+    const message = describeFileError(error, file);
+    problems.add(location, message, { prefix, cause: message });
     return undefined;
   }
 }
@@ -60,20 +61,35 @@ export function locateKey({ prefix, source }: Pick<LayerFile, 'prefix' | 'source
   return locate(source, key.slice(prefix.length));
 }
 
-function valuesOf(layer: Layer, source: SourceFile, problems: Problems): Map<string, string> {
-  const { prefix, recipients } = layer;
-  const values = new Map<string, string>();
-  for (const [path, text] of source.texts) {
-    const key = prefix + path;
-    const { value, faults } = resolveTokens(layer, key, text);
-    values.set(key, value);
-    for (const fault of faults)
-      if (fault.code !== 'blank' || recipients.length > 0)
-        problems.add(locateKey({ prefix, source }, fault.key), describeFault(layer, fault));
-    const problem = faults.length === 0 ? whyNotStorable(key, value) : undefined;
-    if (problem !== undefined) problems.add(locate(source, path), problem);
+/** Adds the problem of a member. Layers that read the same line share it. */
+export function reportAt(
+  file: Pick<LayerFile, 'prefix' | 'source'>,
+  key: string,
+  message: string,
+  problems: Problems,
+): void {
+  const { prefix } = file;
+  problems.add(locateKey(file, key), message, { prefix, path: key.slice(prefix.length) });
+}
+
+/** Lowest first. Undefined if one cannot be read, since it is then unknown what the layer inherits. */
+export function basesOf({ bases }: Layer, files: ReadonlyMap<string, LayerFile>): LayerFile[] | undefined {
+  const found = bases.flatMap(({ prefix }) => files.get(prefix) ?? []);
+  return found.length === bases.length ? found : undefined;
+}
+
+function toLayerFile(layer: Layer, source: SourceFile, problems: Problems): LayerFile {
+  const { values, faults } = resolveSecrets(layer, source);
+  const file = { ...layer, source, values };
+  for (const fault of faults) {
+    reportAt(file, fault.key, describeFault(layer, fault), problems);
+    if (fault.code === 'plain' && layer.recipients.length > 0) problems.advise(ENCRYPT_ALL_ADVICE);
   }
-  return values;
+  for (const [key, value] of values) {
+    const problem = whyNotStorable(key, value);
+    if (problem !== undefined) reportAt(file, key, problem, problems);
+  }
+  return file;
 }
 
 function whyNotStorable(key: string, value: string): string | undefined {
@@ -89,40 +105,14 @@ function whyNotStorable(key: string, value: string): string | undefined {
   }
 }
 
-export function describeFault({ prefix, recipients, encrypt }: Layer, { key, code }: SecretFault): string {
-  const pattern = encrypt.find(text => isSecretKey({ prefix, encrypt: [text] }, key));
-  if (code === 'switch')
-    return `${key} matches "encrypt", but is a switch, which a token would turn into a string; narrow the pattern ${pattern}`;
-  if (recipients.length === 0)
-    return `${key} is a secret, but ${prefix} has no recipients; give it some, or move the secret to a layer that has them`;
-  const token = `the token from raftline secrets encrypt ${quoteForShell(key)}`;
-  switch (code) {
-    case 'plain':
-      return `${key} matches "encrypt", but is not a token; narrow the pattern ${pattern} if it is no secret, or else replace it with ${token}`;
-    case 'blank':
-      return `${key} is a blank secret; use ${token}, or if there is none, remove it or write null in YAML or JSON`;
-    case 'damaged':
-      return `${key} has a damaged token, or quotes or other text around it; paste it again, or use ${token}`;
-    case 'other-recipients':
-      return `${key} has a token for other recipients than those of ${prefix}; if they have changed, run raftline secrets rotate --file raftline.yaml --identity FILE, and otherwise use ${token}`;
-    case 'other-scope':
-      return `${key} has a token that cannot move into or out of a list, since its secret could change type; use ${token}`;
-  }
-}
-
-/** In YAML, a name without a value is null. It is usually a secret to fill in, or a section whose lines were removed. */
-function checkBareNames(file: LayerFile, bases: readonly SourceFile[], problems: Problems): void {
+/** In YAML, a name without a value is null. It is often a section whose lines were removed. */
+function checkBareNames(file: LayerFile, bases: readonly LayerFile[], problems: Problems): void {
   for (const [path, { node }] of file.source.members) {
-    if (!isBlank(node)) continue;
+    const filled = isBlank(node) ? bases.findLast(({ source }) => hasDataAt(source, path)) : undefined;
+    if (filled === undefined) continue;
     const key = file.prefix + path;
-    const filled = bases.findLast(base => hasDataAt(base, path));
-    if (file.recipients.length > 0 && isSecretKey(file, key))
-      problems.add(locateKey(file, key), describeFault(file, { key, code: 'blank' }));
-    else if (filled !== undefined)
-      problems.add(
-        locateKey(file, key),
-        `${key} has no value, but ${filled.path} has data there; remove the line to keep that, or write null to erase it`,
-      );
+    const message = `${key} has no value, but ${filled.file} has data there; remove the line to keep that, or write null to erase it`;
+    reportAt(file, key, message, problems);
   }
 }
 
@@ -131,23 +121,29 @@ function hasDataAt({ texts }: SourceFile, path: string): boolean {
 }
 
 /** A base may have a blank or a default where a complete layer has a secret. That must not reach the layer's readers. */
-function checkInheritedSecrets(file: LayerFile, bases: readonly SourceFile[], problems: Problems): void {
+function checkInheritedSecrets(file: LayerFile, bases: readonly LayerFile[], problems: Problems): void {
   if (file.isPartial || file.recipients.length === 0) return;
+  const { prefix } = file;
   for (const [index, base] of bases.entries()) {
-    const later = [...bases.slice(index + 1), file.source];
-    for (const [path, { node }] of base.members) {
-      const key = file.prefix + path;
+    const later = [...bases.slice(index + 1), file];
+    for (const [path, { node }] of base.source.members) {
+      const key = prefix + path;
       const isPlain = typeof node === 'string' ? !isToken(node) : node instanceof Literal;
-      if (!isPlain || !isSecretKey(file, key) || later.some(source => overrides(source, path))) continue;
-      if (isSwitch(base.texts.get(path) ?? '')) {
-        problems.add(locate(base, path), describeFault(file, { key, code: 'switch' }));
+      if (!isPlain || !isSecretKey(file, key) || later.some(({ source }) => overrides(source, path)))
+        continue;
+      if (problems.concern(base.prefix + path)) continue;
+      const origin = locate(base.source, path);
+      const subject = { prefix, path, cause: origin };
+      if (isSwitch(base.source.texts.get(path) ?? '')) {
+        problems.add(origin, describeFault(file, { key, code: 'switch' }), subject);
         continue;
       }
       const kind = node === '' || isBlank(node) ? 'blank' : 'plain';
       const remedy = hasNull(file) ? 'set it to null, or' : 'remove that line, or set it here';
       problems.add(
         locateKey(file, key),
-        `${key} inherits a ${kind} secret from ${locate(base, path)}; ${remedy} to the token from raftline secrets encrypt ${quoteForShell(key)}`,
+        `${key} inherits a ${kind} secret from ${origin}; ${remedy} to the token from raftline secrets encrypt ${quoteForShell(key)}`,
+        subject,
       );
     }
   }

@@ -223,7 +223,8 @@ class ManifestReader {
     for (const pattern of encrypt.filter(pattern => pattern.startsWith(prefix)))
       this.#report(pathOf(prefix), `patterns are relative to their layer; remove ${prefix} from ${pattern}`);
     const negation = findNegation(encrypt);
-    if (negation !== undefined) this.#report(pathOf(prefix), negation);
+    if (negation !== undefined)
+      this.#problems.add(locate(this.#source, pathOf(prefix)), negation, { prefix, cause: negation });
     const layer: Layer = {
       prefix,
       file: this.#resolve(file),

@@ -1,9 +1,7 @@
 /* Checks layers against their schemas with the validator of the nodes, but without a node. */
-import { isSecretKey } from '../../client/tooling/apply/tokens.ts';
 import { Document } from '../../config/document/document.ts';
 import { flatten } from '../../config/document/flatten.ts';
 import { layerOf, READERS, read, treeOfMembers } from '../../config/engine/read.ts';
-import { isArmoured } from '../../config/engine/secrets.ts';
 import { Assertions } from '../../config/schema/assertions.ts';
 import { type BrokenRule, Evaluation, type Finding } from '../../config/schema/evaluator.ts';
 import { exactViolations } from '../../config/schema/exact-validation.ts';
@@ -14,7 +12,7 @@ import { keyViewOf } from '../../server/state/validate.ts';
 import { runToCompletion } from '../../server/state/work.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
 import { schemaOf } from '../review/schemas.ts';
-import { type LayerFile, locateKey } from './layer-files.ts';
+import { basesOf, type LayerFile, locateKey } from './layer-files.ts';
 import type { Layer } from './manifest.ts';
 import type { Problems } from './problems.ts';
 
@@ -22,28 +20,37 @@ type Values = ReadonlyMap<string, string>;
 /** The names that lead to a member. A number is an index. */
 type Place = readonly (string | number)[];
 
-/** Checks each layer on its own, as the nodes will, and then merged over its bases. */
+/** Checks each layer on its own, as the nodes will, and then merged over its bases. Members with another problem are skipped. */
 export function checkSchemas(files: ReadonlyMap<string, LayerFile>, problems: Problems): void {
-  for (const file of files.values())
-    for (const violation of violationsOf(file.policy, file.values)) {
-      const { key } = violation;
-      const isUnexpectedToken = isArmoured(file.values.get(key) ?? '') && !isSecretKey(file, key);
-      const remedy = isUnexpectedToken
-        ? 'add its path to "encrypt", so that nodes do not validate the ciphertext'
-        : 'correct the file or the schema';
-      problems.add(locateKey(file, key), `${describeViolation(violation)}; ${remedy}`);
-    }
-  problems.stopIfAny();
+  const remedy = 'correct the file or the schema';
   for (const file of files.values()) {
+    const { prefix } = file;
+    for (const violation of violationsOf(file.policy, file.values).filter(
+      ({ key }) => !problems.concern(key),
+    )) {
+      const { key, reason } = violation;
+      const location = locateKey(file, key);
+      const subject = { prefix, path: key.slice(prefix.length), cause: `${location} ${reason}` };
+      problems.add(location, `${describeViolation(violation)}; ${remedy}`, subject);
+    }
+  }
+  const merged = [...files.values()].flatMap(file => {
+    const bases = basesOf(file, files);
+    if (bases === undefined) return [];
+    return mergedViolationsOf(file, prefix => files.get(prefix)?.values)
+      .map(violation => ({ file, violation, path: violation.key.slice(file.prefix.length) }))
+      .filter(({ path }) => ![...bases, file].some(({ prefix }) => problems.concern(prefix + path)));
+  });
+  for (const { file, violation, path } of merged) {
     const bases =
       file.bases.length === 0 ? '' : `merged over ${file.bases.map(base => base.file).join(' and ')}, `;
-    for (const violation of mergedViolationsOf(file, prefix => files.get(prefix)?.values))
-      problems.add(
-        locateKey(file, violation.key),
-        `${bases}${describeViolation(violation)}; correct the file or the schema`,
-      );
+    const subject = { prefix: file.prefix, path, cause: violation.reason };
+    problems.add(
+      locateKey(file, violation.key),
+      `${bases}${describeViolation(violation)}; ${remedy}`,
+      subject,
+    );
   }
-  problems.stopIfAny();
 }
 
 /** The violations in the document that the readers of a layer and its bases get. */

@@ -32,6 +32,8 @@ export interface SourceFile {
   readonly encoding: string;
   /** Without a byte-order mark. */
   readonly text: string;
+  /** With LF for each line break. The spans of members are offsets in this text. */
+  readonly parsedText: string;
   /** Whether it has nothing but white space, not even a comment. */
   readonly isBlank: boolean;
   readonly profiles: readonly string[] | undefined;
@@ -95,6 +97,7 @@ export async function parseSourceFile(
     bytes,
     encoding: latin1 === undefined ? encodingOf(bytes) : 'latin1',
     text,
+    parsedText: text.replace(/\r\n?/g, '\n'),
     isBlank: text.trim() === '',
     profiles,
     root,
@@ -105,10 +108,24 @@ export async function parseSourceFile(
   };
 }
 
-/** A text in the encoding of a file. */
-export function encodeLike({ encoding }: SourceFile, text: string): Buffer {
-  if (encoding === 'utf-16be') return Buffer.from(text, 'utf16le').swap16();
-  return Buffer.from(text, encoding as BufferEncoding);
+/** Another text for a file, in its encoding and with its byte-order mark. */
+export function encodeLike({ encoding, bytes, text: oldText }: SourceFile, text: string): Buffer {
+  const encode = (part: string): Buffer =>
+    encoding === 'utf-16be'
+      ? Buffer.from(part, 'utf16le').swap16()
+      : Buffer.from(part, encoding as BufferEncoding);
+  return Buffer.concat([bytes.subarray(0, bytes.length - encode(oldText).length), encode(text)]);
+}
+
+/** Also those that the file's profiles do not choose. Their names are as written. */
+export async function membersOfAllDocuments({ path, text }: SourceFile): Promise<[string, SourceMember][]> {
+  const positions = new Positions();
+  const documents = await parseDocuments(text, formatOf(path) as SettingFormat, {
+    documents: [],
+    warn() {},
+    onMember: positions.add,
+  });
+  return documents.flatMap(({ root }) => (root instanceof Map ? [...membersBelow(root, '', positions)] : []));
 }
 
 export function formatOf(path: string): SettingFormat | undefined {

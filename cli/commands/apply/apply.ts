@@ -10,11 +10,9 @@ import {
 } from '../../../client/tooling/apply/commit-layers.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
-import { checkAmbiguousValues } from '../../manifest/ambiguous-values.ts';
-import { type LayerFile, readLayerFiles } from '../../manifest/layer-files.ts';
+import type { LayerFile } from '../../manifest/layer-files.ts';
 import { readManifest } from '../../manifest/manifest.ts';
-import { Problems } from '../../manifest/problems.ts';
-import { checkSchemas } from '../../manifest/schema-checks.ts';
+import { Problems, warn } from '../../manifest/problems.ts';
 import {
   clientCommand,
   printConfirmation,
@@ -23,14 +21,13 @@ import {
   sendRequest,
 } from '../../program/command-context.ts';
 import { UsageError } from '../../program/command-spec.ts';
-import { formatCount, print, printError } from '../../program/output.ts';
+import { print, printError } from '../../program/output.ts';
 import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
 import { isInteractive, promptYesNo } from '../../review/confirm.ts';
+import { readCheckedFiles, reportCheck } from './file-checks.ts';
 import { APPLY_FLAGS, type ApplyInvocation } from './flags.ts';
 import { changesLayer, summariseLayers } from './layer-diff.ts';
-import { findMisplacedTokens } from './misplaced-tokens.ts';
-import { checkMisspeltPatterns } from './plain-secrets.ts';
-import { planAndReview, printFileWarnings, type RunInput } from './plan-and-review.ts';
+import { planAndReview, type RunInput } from './plan-and-review.ts';
 import { readRunSource } from './read-source.ts';
 import { type SelectedPlan, selectDeclaredLayers, selectRemovedLayers } from './selection.ts';
 
@@ -70,15 +67,10 @@ docs/guides/security.md lists the permissions that it needs.
     const problems = new Problems('apply');
     const manifest = await readManifest(invocation, problems);
     const selected = selectDeclaredLayers(invocation, manifest);
-    const files = await readLayerFiles(selected, problems);
-    for (const file of files.values()) checkMisspeltPatterns(file, problems);
-    for (const { location, message } of findMisplacedTokens(files)) problems.add(location, message);
-    if (flags.check) for (const file of files.values()) checkAmbiguousValues(file, problems);
-    checkSchemas(files, problems);
+    const files = await readCheckedFiles(invocation, selected, problems);
     const wanted = selected.map(({ prefix }) => files.get(prefix) as LayerFile);
     if (flags.check) {
-      for (const file of wanted) printFileWarnings(file, [...file.values.keys()]);
-      await printConfirmation(invocation, `${formatCount(wanted.length, 'layer')} checked: no problems`);
+      await reportCheck(invocation, wanted);
       return 0;
     }
     const { client } = context;
@@ -124,6 +116,7 @@ async function carryOut(invocation: ApplyInvocation, client: Client, plans: Plan
   const id = diffIdOfLayers(plans);
   if (approvedId !== undefined && approvedId !== id) return reportChangedDiff('apply', invocation);
   const summary = plans.some(changesLayer) ? summariseLayers(plans) : undefined;
+  await checkMaySetPolicies(invocation, client, plans);
   if (isDryRun) {
     await checkLayers(client, plans).catch(ignoring('DENIED'));
     await printConfirmation(
@@ -137,7 +130,6 @@ async function carryOut(invocation: ApplyInvocation, client: Client, plans: Plan
     await printConfirmation(invocation, 'the store is up to date, and nothing was written');
     return 0;
   }
-  await checkMaySetPolicies(client, plans);
   const asks = summary !== undefined && !yes && approvedId === undefined && isInteractive();
   if (asks && !(await promptYesNo(`Change ${summary}? [y/N] `)))
     return reportNoResult(invocation, 'apply: nothing was written');
@@ -149,11 +141,14 @@ async function carryOut(invocation: ApplyInvocation, client: Client, plans: Plan
   return 0;
 }
 
-async function checkMaySetPolicies(client: Client, plans: Plans): Promise<void> {
+async function checkMaySetPolicies({ flags }: ApplyInvocation, client: Client, plans: Plans): Promise<void> {
   const prefixes = plans.filter(changesPolicy).map(({ layer }) => layer.prefix);
   if (prefixes.length === 0) return;
   const { access, all, user } = await sendRequest({ client }, 'whoami', {});
-  if (access && !all)
+  // The user of a dry run is seldom the one who will apply it. A failure would block every review of a policy.
+  if (access && flags['dry-run'])
+    warn(`this changes the policy of ${prefixes.join(', ')}, so only an administrator can apply it`);
+  else if (access && !all)
     rejectRequest(
       'DENIED',
       `${user} may not change the policy of ${prefixes.join(', ')}, so nothing was written; let an administrator apply this change`,

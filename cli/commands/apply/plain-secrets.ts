@@ -8,8 +8,7 @@ import {
   looksSecret,
   nearMissesOf,
 } from '../../../config/engine/secrets.ts';
-import { quoteForShell } from '../../../src/wire/shell.ts';
-import { type LayerFile, locateKey } from '../../manifest/layer-files.ts';
+import { type LayerFile, locateKey, reportAt } from '../../manifest/layer-files.ts';
 import type { Problems } from '../../manifest/problems.ts';
 
 export function checkMisspeltPatterns(file: LayerFile, problems: Problems): void {
@@ -17,20 +16,28 @@ export function checkMisspeltPatterns(file: LayerFile, problems: Problems): void
     const path = key.slice(file.prefix.length);
     const [pattern] = nearMissesOf([file], key);
     if (pattern !== undefined)
-      problems.add(
-        locateKey(file, key),
-        `${key} is plain text, and the pattern ${pattern} misses it only by case or by a dot; add ${path} to "encrypt" and use a token, or narrow the pattern if this is no secret`,
+      reportAt(
+        file,
+        key,
+        `${key} is plain text, and the pattern ${pattern} misses it only by case or by a dot; add ${path} to "encrypt", or narrow the pattern if this is no secret`,
+        problems,
       );
   }
 }
 
-/** Only a warning, since a name alone does not prove that a value is secret. */
-export function describeLikelySecrets(file: LayerFile, keys: readonly string[]): string[] {
+/** Only a warning, since a name alone does not prove that a value is secret. Each is keyed by its line and path. */
+export function describeLikelySecrets(
+  file: LayerFile,
+  keys: readonly string[],
+): [id: string, warning: string][] {
   if (file.encrypt.length === 0 && file.recipients.length === 0) return [];
-  return likelySecretsOf(file, keys).map(
-    key =>
-      `${locateKey(file, key)}: ${key} looks like a secret, but is plain text; if it is one, add its path to "encrypt", and use the token from raftline secrets encrypt ${quoteForShell(key)}`,
-  );
+  return likelySecretsOf(file, keys).map(key => {
+    const location = locateKey(file, key);
+    return [
+      `${location} ${key.slice(file.prefix.length)}`,
+      `${location}: ${key} looks like a secret, but is plain text; if it is one, add its path to "encrypt"`,
+    ];
+  });
 }
 
 export function describeNewlyEncrypted({ layer, changes }: LayerPlan<LayerFile>): string[] {

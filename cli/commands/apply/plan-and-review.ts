@@ -20,11 +20,12 @@ import { findingPrinter } from '../../program/warnings.ts';
 import { toClusterPolicies } from '../../review/policies.ts';
 import { DiffMasking } from './diff-masking.ts';
 import { reviewDrift } from './drift.ts';
+import { describeFileWarnings } from './file-checks.ts';
 import type { ApplyInvocation } from './flags.ts';
 import { printInheritedDiff } from './inherited-diff.ts';
 import { printLayerDiff } from './layer-diff.ts';
 import { settleObjections } from './objections.ts';
-import { describeLikelySecrets, describeNewlyEncrypted } from './plain-secrets.ts';
+import { describeNewlyEncrypted } from './plain-secrets.ts';
 import type { GitSource } from './read-source.ts';
 import { describeRecipientChanges } from './recipients.ts';
 import { hasFile, type SelectedLayer, type SelectedPlan } from './selection.ts';
@@ -110,12 +111,11 @@ function maskingOf(
 }
 
 function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {
-  for (const { layer, writes, leased = [] } of plans) {
-    if (writes.length > 0)
-      printFileWarnings(
-        layer,
-        writes.map(({ key }) => key),
-      );
+  const written = plans
+    .filter(({ writes }) => writes.length > 0)
+    .map(({ layer, writes }) => ({ file: layer, keys: writes.map(({ key }) => key) }));
+  for (const warning of describeFileWarnings(written)) warn(warning);
+  for (const { layer, leased = [] } of plans) {
     for (const key of leased.filter(key => layer.values.has(key)))
       warn(
         `${locateKey(layer, key)}: ${key} has a lease, so it keeps its value; run apply again when it has expired`,
@@ -123,9 +123,4 @@ function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {
   }
   for (const warning of plans.flatMap(describeNewlyEncrypted)) warn(warning);
   findingPrinter('apply')(plans.flatMap(({ findings }) => findings));
-}
-
-export function printFileWarnings(file: LayerFile, keys: readonly string[]): void {
-  for (const warning of file.source.warnings) warn(`${file.source.path}: ${warning}`);
-  for (const warning of describeLikelySecrets(file, keys)) warn(warning);
 }

@@ -3,8 +3,9 @@
 import { hasCode } from '../../../client/errors.ts';
 import { decryptToken, tokenPartsOf } from '../../../client/tooling/apply/tokens.ts';
 import { standardOutputCheck } from '../../files/readable-file.ts';
-import { describeFault, readSourceOf } from '../../manifest/layer-files.ts';
+import { readSourceOf } from '../../manifest/layer-files.ts';
 import { Problems } from '../../manifest/problems.ts';
+import { describeFault } from '../../manifest/secret-faults.ts';
 import { locate } from '../../manifest/source-file.ts';
 import { identityOptionOf } from '../../options/identity.ts';
 import { reportNoResult } from '../../program/command-context.ts';

@@ -45,9 +45,7 @@ export class DocumentTexts {
   }
 
   toBytes(): Buffer {
-    const { bytes, text } = this.#source;
-    const byteOrderMark = bytes.subarray(0, bytes.length - encodeLike(this.#source, text).length);
-    return Buffer.concat([byteOrderMark, encodeLike(this.#source, this.#texts.join(''))]);
+    return encodeLike(this.#source, this.#texts.join(''));
   }
 }
 

@@ -1,28 +1,22 @@
-/* `raftline secrets encrypt`. */
+/* `raftline secrets encrypt KEY`. */
 import { existsSync, realpathSync } from 'node:fs';
 import { judge } from '../../../client/config/review.ts';
 import { ClientError } from '../../../client/errors.ts';
 import {
   ageFileOf,
-  createToken,
   decryptAgeFile,
   isUsableToken,
   tokenOfStoredFile,
 } from '../../../client/tooling/apply/tokens.ts';
-import { trimName } from '../../../config/document/shape.ts';
 import { startsWithToken } from '../../../config/document/token.ts';
-import type { ConfigNode } from '../../../config/document/tree.ts';
 import { isLineWithNewline } from '../../../config/engine/secrets.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
-import { parseJson } from '../../../src/wire/json.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
-import { TYPED_FORMATS } from '../../formats/settings.ts';
 import { readSourceOf } from '../../manifest/layer-files.ts';
 import type { Layer } from '../../manifest/manifest.ts';
 import { Problems } from '../../manifest/problems.ts';
-import { describeViolation, hasDeclaredType, ruleBrokenBy } from '../../manifest/schema-checks.ts';
-import { describeFileError, formatOf, locate, readSourceFile } from '../../manifest/source-file.ts';
+import { describeFileError, locate, readSourceFile } from '../../manifest/source-file.ts';
 import { identityOptionOf } from '../../options/identity.ts';
 import { type CommandContext, printConfirmation } from '../../program/command-context.ts';
 import { UsageError } from '../../program/command-spec.ts';
@@ -30,6 +24,7 @@ import { promptSecret } from '../../program/login.ts';
 import { print, printError, quoteIfNeeded } from '../../program/output.ts';
 import { readStdin } from '../../program/stdin.ts';
 import type { SecretsInvocation } from './flags.ts';
+import { encryptFor, findViolation, isInsideList, type Place, placeOf } from './new-token.ts';
 import { replaceValue } from './replace-value.ts';
 import { resolveSecretKey, type SecretKey } from './secret-key.ts';
 
@@ -47,7 +42,7 @@ export async function encryptSecret(invocation: SecretsInvocation, context: Comm
   const source = existsSync(layer.file) ? await readSourceOf(layer, problems) : undefined;
   problems.stopIfAny();
   const place = placeOf(key, layer, source?.root);
-  const input = await readSecret(key);
+  const input = invocation.flags.empty ? '' : await readSecret(key);
   const decrypted = await decryptInput(invocation, key, input);
   const token = await tokenFor(context, decrypted ?? input, key, layer, place);
   if (invocation.flags.write) await writeToken(invocation, secretKey, token);
@@ -71,22 +66,17 @@ async function tokenFor(
   secret: string,
   key: string,
   layer: Layer,
-  place: (string | number)[],
+  place: Place,
 ): Promise<string> {
-  const isInList = place.some(name => typeof name === 'number');
+  const isInList = isInsideList(place);
   if (isUsableToken(secret.trim(), layer.recipients, isInList)) return secret.trim();
   const ageFile = ageFileOf(secret);
   const stored = ageFile && (await findStoredToken(context, layer, ageFile, isInList));
   if (stored) return stored;
   if (startsWithToken(secret)) judge('set', [{ code: 'unusable-token', keys: [key] }]);
-  const broken = ruleBrokenBy(secret, layer, place);
-  if (broken !== undefined) reject(describeViolation({ ...broken, key }));
-  const isTyped = TYPED_FORMATS.includes(formatOf(layer.file) ?? 'yaml') || hasDeclaredType(layer, place);
-  if (!isTyped && parseJson(secret) !== undefined)
-    printError(
-      `${COMMAND}: warning: ${layer.file} has no types, so readers may take this secret for a number or other JSON; give ${key} the type "string" in the schema`,
-    );
-  return createToken(secret, layer.recipients, isInList);
+  const violation = findViolation(secret, key, layer, place);
+  if (violation !== undefined) reject(violation);
+  return encryptFor(secret, key, layer, place);
 }
 
 /** Undefined if the age file is itself the secret. Readers can always decrypt it then. */
@@ -160,29 +150,10 @@ async function readSecret(key: string): Promise<string> {
     reject('the prompt has read only the first line of a file; pass the file on standard input');
   const secret = isLineWithNewline(input) ? input.replace(/\r?\n/, '') : input;
   if (secret.trim() === '')
-    reject('the secret is blank; if there is none, remove its line, or write null in YAML or JSON');
+    reject(
+      'the secret is blank; add --empty if readers need an empty string, or else remove its line, or write null in YAML or JSON',
+    );
   return secret;
-}
-
-/** The names and indexes that lead to a key. Where the file does not have its parent yet, a number is taken for an index. */
-function placeOf(key: string, { prefix, file }: Layer, root: ConfigNode | undefined): (string | number)[] {
-  const format = formatOf(file) ?? 'yaml';
-  const segments = key.slice(prefix.length).split(format === 'properties' ? /[./]/ : '/');
-  if (!TYPED_FORMATS.includes(format)) return segments;
-  const place: (string | number)[] = [];
-  for (let node = root; segments.length > 0;) {
-    // A name may contain slashes, and then takes several segments.
-    const names = node instanceof Map ? [...node.keys()] : [];
-    const rest = `${segments.join('/')}/`;
-    const name = names.find(other => rest.startsWith(`${trimName(other)}/`)) ?? (segments[0] as string);
-    segments.splice(0, trimName(name).split('/').length);
-    const isIndex = !(node instanceof Map) && /^\d+$/.test(name);
-    if (Array.isArray(node) && !isIndex)
-      reject(`${prefix}${place.join('/')} is a list; name its item by an index, starting at 0`);
-    place.push(isIndex ? Number(name) : name);
-    node = node instanceof Map ? node.get(name) : Array.isArray(node) ? node[Number(name)] : undefined;
-  }
-  return place;
 }
 
 function reject(message: string): never {

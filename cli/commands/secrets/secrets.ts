@@ -21,18 +21,22 @@ export const secrets = commandGroup(
     hasSession: true,
     about: 'creates a key, and encrypts, decrypts or rotates secrets',
     usage:
-      'secrets keygen FILE | secrets encrypt KEY [--write] [--file FILE] | secrets decrypt KEY --identity FILE [--file FILE] | secrets rotate PREFIX [--identity FILE] [-m TEXT] | secrets rotate --file FILE --identity FILE',
+      'secrets keygen FILE | secrets encrypt --write [--file FILE] | secrets encrypt KEY [--write] [--empty] [--file FILE] | secrets decrypt KEY --identity FILE [--file FILE] | secrets rotate PREFIX [--identity FILE] [-m TEXT] | secrets rotate --file FILE --identity FILE',
     details: `"secrets keygen" writes a new age identity to FILE, which only you can read, and prints its public key for
 raftline.yaml or policy set --recipient. It never replaces a file.
 
-"secrets encrypt" prints the token that stands for a secret in the files of raftline apply. It reads the secret from a hidden
+"secrets encrypt --write" replaces each plain string that matches "encrypt" in the files of raftline apply with a token, and changes
+no other byte. It leaves and names blanks, references, masks and the word TOKEN. If it cannot encrypt a secret, it changes no file,
+and exits with 2. It exits with 1 if there is nothing to encrypt.
+
+"secrets encrypt KEY" prints the token for one secret. It reads the secret from a hidden
 prompt or from standard input, and drops the final newline of a single line. It checks the secret against the schema of KEY's
 layer in raftline.yaml, and encrypts it for that layer's recipients. A token for them stands for its secret, and is kept as
 it is. In KEY, an item of a list is named by its index. docs/reference/apply.md has the rules for a secret that is an age
 file.
 
-With --write, the token replaces the value of KEY in the layer's file, and no other byte changes. The file must have that member, with
-a blank or a value of one line that no other profile reads. Otherwise the token is printed, an error says why, and the exit status is 2.
+With a KEY and --write, the token replaces the value of KEY in the layer's file, and no other byte changes. The file must have that member, on
+a line that no other profile reads. Otherwise the token is printed, an error says why, and the exit status is 2.
 
 "secrets decrypt" prints the secret of KEY's token in the layer's file, with a newline if it is a single line. It exits with 1 if the
 file has no such token.
@@ -48,6 +52,7 @@ versions and backups stay readable with the old key.
 Only "secrets rotate PREFIX", and "secrets encrypt" for an age file, contact a node.
 
   raftline secrets keygen production.key
+  raftline secrets encrypt --write
   raftline secrets encrypt /production/db/password --write
   raftline secrets decrypt /production/db/password --identity production.key
   raftline secrets rotate --file raftline.yaml --identity old.key
@@ -61,7 +66,9 @@ Only "secrets rotate PREFIX", and "secrets encrypt" for an age file, contact a n
     keygen,
     // The parsers and the validator are loaded only when they are needed.
     encrypt: async (invocation, context) =>
-      (await import('./encrypt-secret.ts')).encryptSecret(invocation, context),
+      invocation.args.length === 1 && invocation.flags.write
+        ? (await import('./encrypt-files.ts')).encryptFiles(invocation)
+        : (await import('./encrypt-secret.ts')).encryptSecret(invocation, context),
     decrypt: async invocation => (await import('./decrypt-secret.ts')).decryptSecret(invocation),
     rotate: async (invocation, context) =>
       invocation.flags.file === undefined

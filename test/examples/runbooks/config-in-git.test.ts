@@ -124,7 +124,8 @@ long.describe('the guide to configuration in git', function () {
         recipient = await sh(steps.next());
         replace('raftline.yaml', '[RECIPIENT]', `[${recipient}]`);
       }
-      for (const name of ENVIRONMENTS) await sh(steps.next(), '', `${SECRET}-${name}\n`);
+      for (const name of ENVIRONMENTS) replace(`${name}.yaml`, 'TOKEN', `${SECRET}-${name}`);
+      await sh(steps.next(), '');
       await sh(steps.next());
       render = steps.next();
     });
@@ -231,7 +232,7 @@ long.describe('the guide to configuration in git', function () {
         `  /shop/legacy/: { file: legacy.yaml, schema: null, recipients: [${recipient}] }`,
       );
       await sh(steps.next());
-      await sh(steps.next());
+      await expectResult(attempt(steps.next()), 0, 'only an administrator can apply it');
       await sh(steps.next());
       expect(
         parse(await sh('raftline render /shop/legacy/ --format yaml --identity ~/new.key')),

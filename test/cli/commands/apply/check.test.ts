@@ -17,6 +17,12 @@ describe(
       expect(err).to.include(`apply: ${text}`).and.not.include('hunter2');
       expect({ status, out }).to.deep.equal({ status: 2, out: '' });
     }
+    /** The lines that name a file. */
+    async function problems(): Promise<string[]> {
+      const { status, err } = await repo.run(['apply', '--check']);
+      expect(status, err).to.equal(2);
+      return err.split('\n').filter(line => /apply: \w+\.yaml/.test(line));
+    }
     const writePassword = (text: string) =>
       repo.write({ 'prod.yaml': `db:\n  host: pg\n  password: ${text}\n` });
 
@@ -64,7 +70,7 @@ describe(
           `${name}: /prod/password inherits a blank secret from common.yaml:1; ${remedy} to the token`,
         );
         if (hasNull) repo.write({ [name]: textOf('X').replace(/"?X"?/, 'null') });
-        else repo.write({ 'common.yaml': '' });
+        else repo.write({ 'common.yaml': '{}' });
         await repo.apply('--check');
         repo.write({ 'common.yaml': 'password: ""\n', [name]: textOf(await repo.token('hunter2')) });
         await repo.apply('--check');
@@ -145,9 +151,76 @@ describe(
 
     slow.it('advises a pattern if the schema would be applied to ciphertext', async () => {
       repo.write({ 'canary.yaml': `db: {url: ${await repo.token('pg:hunter2')}}` });
-      await expectProblem(
-        'canary.yaml:1: /canary/db/url must match pattern "^pg:" (rule "pattern"); add its path to "encrypt"',
-      );
+      await expectProblem('canary.yaml:1: /canary/db/url has a token, but matches no pattern');
+      expect(await problems()).to.have.lengthOf(1);
+    });
+
+    describe('reports once', () => {
+      const addStaging = () =>
+        repo.replace(
+          'raftline.yaml',
+          'layers:',
+          `layers:\n  /staging/: { file: canary.yaml, base: /common/, recipients: [${repo.otherRecipient}] }`,
+        );
+
+      for (const [subject, files, problem] of [
+        ['a plain secret that a layer inherits', { 'prod.yaml': 'password: hunter2' }, 'is not a token'],
+        [
+          'a secret in a base without recipients',
+          { 'common.yaml': 'size: 1\npassword: hunter2' },
+          'no recipients',
+        ],
+        ['an invalid value in a base', { 'common.yaml': 'size: 500' }, 'must be <= 100'],
+        ['a member that several layers lack', { 'common.yaml': '{}' }, '(also for /prod/, /canary/)'],
+        [
+          'a blank secret that several layers inherit',
+          { 'common.yaml': 'size: 1\npassword: ""' },
+          '(also for /prod/, /canary/)',
+        ],
+        ['a line that two layers read', { 'canary.yaml': 'mode: 0644' }, '(also for /canary/)'],
+        ['a file that two layers cannot read', { 'canary.yaml': 'a: [' }, '(also for /canary/)'],
+      ] as const)
+        it(subject, async () => {
+          addStaging();
+          repo.write({ 'common.yaml': 'size: 1', ...files });
+          const found = await problems();
+          expect(found).to.have.lengthOf(1);
+          expect(found[0]).to.include(problem);
+        });
+
+      it('the command that encrypts all plain secrets', async () => {
+        repo.write({
+          'prod.yaml': 'db: {host: pg, password: hunter2}\nroot-password: hunter2',
+          'canary.yaml': 'password: hunter2',
+        });
+        const { err } = await repo.run(['apply', '--check']);
+        expect(err).to.include('3 problems');
+        expect(err.match(/secrets encrypt \S+/g)).to.deep.equal(['secrets encrypt --write;']);
+      });
+    });
+
+    it('reports problems of different kinds in one run', async () => {
+      repo.write({ 'canary.yaml': 'password: hunter2\nsize: 500\nmode: 0644' });
+      expect(await problems()).to.have.lengthOf(3);
+    });
+
+    it('skips the checks that depend on a file which it cannot read, and no others', async () => {
+      repo.write({
+        'common.yaml': 'password: ""',
+        'prod.yaml': 'size: 1\npassword: null\npassword: null',
+        'canary.yaml': 'db: {url: other}',
+      });
+      const found = await problems();
+      expect(found).to.have.lengthOf(2);
+      expect(found[0]).to.include('prod.yaml: line 3');
+      expect(found[1]).to.include('canary.yaml:1: /canary/db/url must match');
+    });
+
+    it('warns of a blank file, and counts its warnings', async () => {
+      repo.write({ 'canary.yaml': '\n', 'common.yaml': 'size: 1\ndb: {port: 1}\napiKey: hunter2' });
+      const { err, ...rest } = await repo.run(['apply', '--check']);
+      expect(err).to.include('warning: canary.yaml: the file is blank');
+      expect(rest).to.deep.equal({ status: 0, out: '3 layers checked: 2 warnings\n' });
     });
 
     for (const [rule, name, text, problem] of [

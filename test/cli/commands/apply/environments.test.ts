@@ -57,6 +57,14 @@ describe(
       return new InProcessProgram(['apply', ...args, '--file', repo.path('raftline.yaml')], login).finish();
     }
 
+    long.it('a dry run warns of a change of policy only if that needs an administrator', async () => {
+      repo.replace('raftline.yaml', 'staging.yaml', 'staging.yaml, keepVersions: 9');
+      expect((await dryRun()).err).not.to.include('warning');
+      const { status, err } = await runAs(['/shop/'], '--dry-run');
+      expect(err).to.include('warning: this changes the policy of /shop/staging/, so only an administrator');
+      expect(status).to.equal(0);
+    });
+
     describe('the diff', () => {
       it('shows once what each environment inherits, such as the value below a removed line', async () => {
         repo.replace('common.yaml', 'workers: 2', 'workers: 4');

@@ -29,6 +29,11 @@ describe(
         expect(await decrypt(await repo.encrypt('/canary/db/password', input))).to.equal(secret);
       });
 
+    slow.it('encrypt --empty reads no input, and encrypts the empty string', async () => {
+      const { status, out } = await repo.run(['secrets', 'encrypt', '/prod/password', '--empty'], 'ignored');
+      expect({ status, secret: await decrypt(out) }).to.deep.equal({ status: 0, secret: '' });
+    });
+
     slow.it('encrypt takes a token for its secret', async () => {
       // The token of 1234 is for a key, and would not fit into a list.
       for (const token of [await repo.token('hunter2'), await repo.token('1234')])
@@ -145,8 +150,8 @@ describe(
         expect(status).to.equal(2);
       });
 
-    it('the hint for a plain secret has its key as one argument', async () => {
-      repo.write({ 'canary.yaml': 'Main Database:\n  password: plain\n$(echo a)password: plain\n' });
+    it('the hint for a missing secret has its key as one argument', async () => {
+      repo.write({ 'canary.yaml': 'Main Database:\n  password: TOKEN\n$(echo a)password: TOKEN\n' });
       expect((await repo.run(['apply', '--check'])).err)
         .to.include("raftline secrets encrypt '/canary/Main Database/password'")
         .and.include("raftline secrets encrypt '/canary/$(echo a)password'");

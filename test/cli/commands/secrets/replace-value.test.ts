@@ -9,6 +9,8 @@ const CASES: Record<string, [before: string, after: string, path?: string][]> = 
   yaml: [
     ['a: pw\npw:   pw  # pw\n', 'a: pw\npw:   T  # pw\n'],
     ["pw: 'it''s'", "pw: 'T'"],
+    ['pw: |\n  a\n  b\n\nc: 1', 'pw: T\n\nc: 1'],
+    ['pw: a\n  b # c', 'pw: T # c'],
     ['pw:\na: 1', 'pw: T\na: 1'],
     ['pw: # later', 'pw: T # later'],
     ['pw:\n  !!str old', 'pw:\n  !!str T'],
@@ -21,10 +23,12 @@ const CASES: Record<string, [before: string, after: string, path?: string][]> = 
     ['{"db": [{"pw": null}]}', '{"db": [{"pw": "T"}]}', 'db/0/pw'],
   ],
   toml: [
+    ['pw = """\na"""', 'pw = "T"'],
     ["a = '''\n'''\npw = 'x' # x", "a = '''\n'''\npw = 'T' # x"],
     ['[[db]]\na = { pw = 12 }', '[[db]]\na = { pw = "T" }', 'db/0/a/pw'],
   ],
   env: [
+    ['pw="a\nb"', 'pw="T"'],
     ['a="1\n2"\nexport pw=a b  # c', 'a="1\n2"\nexport pw=T  # c'],
     ['pw="a\\n#" # "c"', 'pw="T" # "c"'],
     ['pw=\na=1', 'pw=T\na=1'],
@@ -74,10 +78,7 @@ describe('a token that is written into a file', () => {
   for (const [format, text, reason] of [
     ['yaml', 'a: 1', 'no such member'],
     ['yaml', 'pw: [a]', 'an object or a list'],
-    ['yaml', 'pw: |\n  a', 'several lines'],
-    ['toml', 'pw = """\na"""', 'several lines'],
-    ['env', 'pw="a\nb"', 'several lines'],
-    ['properties', 'pw=a\\\n b', 'several lines'],
+    ['properties', 'pw=a\\\n b', 'continues on another line'],
     ['yaml', 'pw: &a x\nb: [*a]', 'shares its value with b/0'],
     ['yaml', 'a: &a {pw: x}\n<<: *a', 'merged'],
     ['yaml', 'pw: !!binary YQ==', 'would not be read'],
