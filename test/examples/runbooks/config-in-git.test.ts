@@ -109,6 +109,18 @@ long.describe('the guide to configuration in git', function () {
     await expectResult(attempt('git commit --all -m invalid'), 1, 'shared files/app.yaml: ');
   });
 
+  it("its hook checks the manifest in each service's directory", async () => {
+    await sh('rm *.yaml && git config core.hooksPath .githooks');
+    for (const service of ['billing', 'web shop']) {
+      mkdirSync(pathOf(service));
+      writeFileSync(pathOf(`${service}/raftline.yaml`), 'layers:\n  /app/: { file: app.yaml }\n');
+      writeFileSync(pathOf(`${service}/app.yaml`), 'size: 1\n');
+    }
+    await sh('git add . && git commit -m valid');
+    append('billing/app.yaml', 'size: 2');
+    await expectResult(attempt('git commit --all -m invalid'), 1, 'billing/app.yaml: line 2');
+  });
+
   it('its commands, hook and workflow run on three nodes with TLS and access control', async () => {
     cluster.connect = address => certificates.connect(address);
     await cluster.bootstrapPinned(3, id => ({ security: certificates.security(id) }));
