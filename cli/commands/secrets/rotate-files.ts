@@ -1,9 +1,8 @@
 /* `raftline secrets rotate --file`. It replaces tokens in the text of a file, so comments and the encoding stay. */
 import { realpathSync } from 'node:fs';
 import { hasCode } from '../../../client/errors.ts';
-import { isToken, rotateToken, tokenPartsOf, type ValuePart } from '../../../client/tooling/apply/tokens.ts';
+import { rotateToken, tokenPartsOf, type ValuePart } from '../../../client/tooling/apply/tokens.ts';
 import { digestOf, parseToken } from '../../../config/document/token.ts';
-import { stageIfChanged } from '../../files/atomic-file.ts';
 import { locateKey, readSourceOf } from '../../manifest/layer-files.ts';
 import { type Layer, readManifest } from '../../manifest/manifest.ts';
 import { Problems } from '../../manifest/problems.ts';
@@ -13,8 +12,9 @@ import { identityOptionOf } from '../../options/identity.ts';
 import { printConfirmation } from '../../program/command-context.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { formatCount, print, printError } from '../../program/output.ts';
-import { DocumentTexts } from './document-texts.ts';
+import { DocumentTexts, tokensIn } from './document-texts.ts';
 import type { SecretsInvocation } from './flags.ts';
+import { writeFiles } from './write-files.ts';
 
 const COMMAND = 'secrets rotate';
 
@@ -23,7 +23,7 @@ interface TokenFile {
   readonly path: string;
   readonly texts: DocumentTexts;
   /** By document and token. The same token in another document may be that of another layer. */
-  readonly uses: Map<string, [TokenUse, ...TokenUse[]]>;
+  readonly uses: Map<string, TokenUse[]>;
 }
 
 interface TokenUse {
@@ -50,8 +50,8 @@ export async function rotateFiles(invocation: SecretsInvocation): Promise<number
     if (outdated.length > 0) changed.set(file, outdated);
   }
   problems.stopIfAny();
+  await writeFiles(COMMAND, new Map(changed.keys().map(({ path, texts }) => [path, texts.toBytes()])));
   for (const [file, replaced] of changed) {
-    stageIfChanged(file.path, file.texts.toBytes())?.commit();
     if (invocation.flags.json) await print(JSON.stringify({ file: file.path, encrypted: replaced.length }));
     await printConfirmation(invocation, `${file.path}: ${formatCount(replaced.length, 'token')} replaced`);
     warnOfUnreadTokens(file, replaced);
@@ -72,34 +72,34 @@ async function readTokenFiles(layers: readonly Layer[], problems: Problems): Pro
       uses: new Map(),
     };
     files.set(realPath, file);
-    for (const use of tokenUsesOf(layer, source, file.texts)) {
-      const id = idOf(use.document, use.token.text);
-      file.uses.set(id, [use, ...(file.uses.get(id) ?? [])]);
-    }
+    for (const use of tokenUsesOf(layer, source, file.texts))
+      file.uses.getOrInsert(idOf(use.document, use.token.text), []).push(use);
   }
   return [...files.values()];
 }
 
+/** The first use of each token by a layer, in each document that has it. */
 function* tokenUsesOf(layer: Layer, source: SourceFile, texts: DocumentTexts): Generator<TokenUse> {
   const { prefix } = layer;
-  const holders = [...source.members].flatMap(([path, { node }]) =>
-    typeof node === 'string' && isToken(node) ? { text: node, line: lineOf(source, path) ?? 1 } : [],
-  );
+  const documentsByToken = new Map<string, Set<number>>();
+  for (const [path, { node }] of source.members)
+    for (const text of typeof node === 'string' ? tokensIn(node) : [])
+      documentsByToken.getOrInsert(text, new Set()).add(texts.documentAt(lineOf(source, path) ?? 1));
+  const firstUses = new Map<string, ValuePart>();
   for (const [path, value] of source.texts)
-    for (const token of tokenPartsOf(prefix + path, value)) {
-      const location = locateKey({ prefix, source }, token.key);
-      const lines = holders.filter(({ text }) => text.includes(token.text)).map(({ line }) => line);
-      // A token with escapes has no holder, and is reported when its turn comes.
-      for (const line of lines.length > 0 ? lines : [1])
-        yield { layer, token, document: texts.documentAt(line), location };
-    }
+    for (const token of tokenPartsOf(prefix + path, value)) firstUses.getOrInsert(token.text, token);
+  for (const [text, token] of firstUses) {
+    const location = locateKey({ prefix, source }, token.key);
+    // No member has a token that is damaged, or has escapes. It is reported when its turn comes.
+    for (const document of documentsByToken.get(text) ?? [0]) yield { layer, token, document, location };
+  }
 }
 
 /** One use of each token that is damaged, or is for other recipients. */
 function findOutdated({ uses }: TokenFile, problems: Problems): TokenUse[] {
   const recipientsOf = ({ layer }: TokenUse): string => digestOf(layer.recipients);
   return [...uses.values()].flatMap(readers => {
-    const use = readers.findLast(use => parseToken(use.token.text)?.recipientsDigest !== recipientsOf(use));
+    const use = readers.find(use => parseToken(use.token.text)?.recipientsDigest !== recipientsOf(use));
     const other = use && readers.find(other => recipientsOf(other) !== recipientsOf(use));
     if (use === undefined || other === undefined) return use ?? [];
     problems.add(

@@ -182,6 +182,17 @@ describe(
         await repo.apply('--check');
       });
 
+    // With a step for each pair of uses, this would not end.
+    slow.it('rotate replaces a token that is used 1,000 times', async () => {
+      const token = await repo.token('hunter2');
+      repo.write({
+        'prod.yaml': Array.from({ length: 1000 }, (_, index) => `${index}-password: ${token}\n`).join(''),
+      });
+      repo.replace('raftline.yaml', repo.recipient, repo.otherRecipient);
+      expect(await rotate()).to.include({ status: 0, out: 'prod.yaml: 1 token replaced\n' });
+      expect(String(repo.read('prod.yaml'))).not.to.include(token);
+    });
+
     slow.it('rotate changes no file if the identity cannot read one token', async () => {
       const readable = `password: ${await repo.token('a')}`;
       repo.write({
