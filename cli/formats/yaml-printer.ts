@@ -1,6 +1,7 @@
 /* Prints a tree as block-style YAML, which the common parsers read alike. */
 import { isBareString } from '../../config/document/bare-strings.ts';
 import { type ConfigMap, type ConfigNode, Literal } from '../../config/document/tree.ts';
+import { decodeBinaryValue, encodeBinaryValue } from '../../src/wire/binary-value.ts';
 
 const INDENT = '  ';
 /** A longer name needs the indicator `?` (§7.4.2). */
@@ -18,7 +19,7 @@ export function printYaml(tree: ConfigMap, escapeLine: (line: string) => string)
   function printNode(node: ConfigNode, indent: string): string {
     if (node === null) return 'null';
     if (node instanceof Literal) return node.spelling;
-    if (typeof node === 'string') return printString(node, indent);
+    if (typeof node === 'string') return printIfBinary(node) ?? printString(node, indent);
     if (isEmpty(node)) return Array.isArray(node) ? '[]' : '{}';
     const lines: string[] = [];
     if (Array.isArray(node)) for (const item of node) lines.push(`- ${printNode(item, indent + INDENT)}`);
@@ -59,6 +60,13 @@ export function printYaml(tree: ConfigMap, escapeLine: (line: string) => string)
   }
 
   return printNode(tree, '');
+}
+
+/** A data URL of plain text stays a string, since an import would store the `!!binary` value as that text. */
+function printIfBinary(value: string): string | undefined {
+  const bytes = decodeBinaryValue(value);
+  const isBinary = typeof bytes !== 'string' && encodeBinaryValue(bytes) === value;
+  return isBinary ? `!!binary ${bytes.toString('base64')}` : undefined;
 }
 
 /** The length is that before `escapeLine`, which keeps the layout of a document the same for each terminal. */

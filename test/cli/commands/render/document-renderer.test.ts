@@ -36,7 +36,7 @@ describe(
       expect(parseYaml(yaml.out, { version: '1.1' })).to.deep.equal({ ...settings });
     });
 
-    for (const format of ['yaml', 'json', 'properties'])
+    for (const format of ['json', 'properties'])
       slow.it(`a binary value is written to ${format} as its data URL, with a warning`, async () => {
         const file = cluster.write(
           'probe.yaml',
