@@ -10,7 +10,12 @@ import { loadJsonParser, rejectKeptValue } from '../../formats/settings.ts';
 import { parseProfiles } from '../../formats/spring-profiles.ts';
 import { identityOptionOf } from '../../options/identity.ts';
 import { containsName, keyPrefix } from '../../options/prefix.ts';
-import { clientCommand, printConfirmation, printNote } from '../../program/command-context.ts';
+import {
+  type CommandContext,
+  clientCommand,
+  printConfirmation,
+  printNote,
+} from '../../program/command-context.ts';
 import {
   type Flags,
   type Invocation,
@@ -20,6 +25,7 @@ import {
 } from '../../program/command-spec.ts';
 import { formatCount, print, printError, quoteIfNeeded } from '../../program/output.ts';
 import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
+import { untilStopped } from '../../program/stoppable-writes.ts';
 import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
 import { formatMembers } from '../../review/diff-output.ts';
@@ -113,6 +119,9 @@ in batches of ${LIMITS.operations} if they exceed about 1 MB or 16,384 keys. Key
 skipped, because they would never expire. Empty input is an error, because the command feeding it may have failed;
 --allow-empty accepts it.
 
+If an error or a signal stops an import between batches, the keys that were written stay, and a message counts them. Run the
+same import again to complete it.
+
 PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. --prune applies to the keys
 under PREFIX, except those with a lease.
 
@@ -130,7 +139,8 @@ source.
   etcdctl get --prefix / -w json | raftline import`,
   flags: IMPORT_FLAGS,
   arity: [0, 1],
-  async perform(invocation, { client }) {
+  async perform(invocation, context) {
+    const { client } = context;
     const [from = '-'] = invocation.args;
     const { flags } = invocation;
     if (from === '-' && process.stdin.isTTY)
@@ -155,6 +165,7 @@ source.
     const progress = new ProgressReporter(flags.progress);
     const run = {
       invocation,
+      context,
       client,
       importer,
       source,
@@ -177,6 +188,7 @@ source.
 /** What the attempts of an import share. */
 interface ImportRun {
   readonly invocation: ImportInvocation;
+  readonly context: CommandContext;
   readonly client: Client;
   readonly importer: Importer;
   readonly source: KeySource;
@@ -186,7 +198,7 @@ interface ImportRun {
 
 /** Resolves with the exit status, or with undefined if a concurrent change requires another attempt. */
 async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number | undefined> {
-  const { invocation, client, importer, source, progress } = run;
+  const { invocation, context, client, importer, source, progress } = run;
   const { flags } = invocation;
   const { plan, scan } = await planImport(run);
   const printFindings = () => {
@@ -215,12 +227,24 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
     return previewPlan(writer, run, scan.count).finally(printFindings);
   }
   const { counts } = writer.writes;
+  const reportStop = (detail = ''): void => {
+    progress.end();
+    printError(
+      `import: stopped after ${formatCounts(counts)}${detail}; to complete it, run the import again`,
+    );
+  };
   try {
-    if (!(await importer.apply(writer, messageOf(invocation)))) return undefined;
+    const outcome = await untilStopped(context, signal =>
+      importer.apply(writer, { ...messageOf(invocation), signal }),
+    );
+    if (outcome.isStopped) {
+      reportStop(', and the next batch may have been written too');
+      return outcome.status;
+    }
+    if (!outcome.result) return undefined;
   } catch (error) {
     progress.end();
-    if (counts.imported + counts.removed > 0)
-      printError(`import: stopped after ${formatCounts(counts)}; run the import again`);
+    if (counts.imported + counts.removed > 0) reportStop();
     throw error;
   } finally {
     // The findings of bulk data appear while it is written.
