@@ -318,8 +318,8 @@ export interface LockOptions extends KeepOptions {
 
 export interface OnceOptions extends KeepOptions {
   /**
-   * Seconds for which the run is recorded, or `Infinity`. Default: 86,400 (one day) if the id has a year or a Unix time.
-   * Any other id requires it.
+   * Seconds for which the run is recorded, or `Infinity`. By default, a finished run is recorded until it is a day old
+   * and its job has 10,000 newer ones. An id without a year or a Unix time requires this option.
    */
   readonly keep?: number | undefined;
   /** The maximum number of attempts across all instances. Default: 3. */

@@ -11,10 +11,10 @@ import type { OnceOptions } from '../options.ts';
 import { DenialRetries, DenialWarning } from '../views/denials.ts';
 import { runWhileHolding, type Turn } from './lead.ts';
 import { waitForLock } from './lock.ts';
+import { pruneSometimes } from './old-records.ts';
 import { hasTime } from './run-id.ts';
 import { type Progress, RunRecord } from './run-record.ts';
 
-const DEFAULT_KEEP_SECONDS = 86_400;
 const DEFAULT_MAX_ATTEMPTS = 3;
 /** The stops of a run that do not count as attempts. A crash handler that closes the client looks like a stop. */
 const MAX_FREE_STOPS = 10;
@@ -33,21 +33,20 @@ export async function once(
   name: string,
   id: string,
   work: Work,
-  { keep = defaultKeepOf(id), attempts = DEFAULT_MAX_ATTEMPTS, signal, ttl }: OnceOptions,
+  { keep, attempts = DEFAULT_MAX_ATTEMPTS, signal, ttl }: OnceOptions,
 ): Promise<boolean> {
   if (name === '' || id === '') rejectOption('once requires a name and an id');
-  if (keep === undefined)
+  if (keep === undefined && !hasTime(id))
     rejectOption(
       `the id ${excerpt(id)} has no year or Unix time, so say how long to remember its run: pass keep: Infinity if it must never run again, or seconds, such as keep: 86400`,
     );
-  if (keep !== Infinity && !isPositiveInteger(keep))
+  if (keep !== undefined && keep !== Infinity && !isPositiveInteger(keep))
     rejectOption('"keep" must be a positive integer or Infinity');
   if (!isPositiveInteger(attempts)) rejectOption('"attempts" must be a positive integer');
-  return new Run(context, { name, id, work, keep, attempts, signal, ttl }).complete();
-}
-
-function defaultKeepOf(id: string): number | undefined {
-  return hasTime(id) ? DEFAULT_KEEP_SECONDS : undefined;
+  const hasRun = await new Run(context, { name, id, work, keep, attempts, signal, ttl }).complete();
+  // The lock is released by now, so no other instance waits for this.
+  if (hasRun && keep === undefined) await pruneSometimes(context, name, id, { signal });
+  return hasRun;
 }
 
 function isPositiveInteger(value: number): boolean {
@@ -58,7 +57,7 @@ interface RunOptions extends Pick<OnceOptions, 'signal' | 'ttl'> {
   readonly name: string;
   readonly id: string;
   readonly work: Work;
-  readonly keep: number;
+  readonly keep: number | undefined;
   readonly attempts: number;
 }
 
@@ -81,7 +80,7 @@ class Run {
     this.#options = options;
     this.#path = `once/${name}/${id}`;
     this.#subject = `the job ${excerpt(name)} (run ${excerpt(id)})`;
-    this.#record = new RunRecord(context, `/${this.#path}`, keep);
+    this.#record = new RunRecord(context, name, id, keep);
     this.#denials = new DenialRetries(context, new DenialWarning(this.#subject));
   }
 

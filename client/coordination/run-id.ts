@@ -9,7 +9,7 @@ const YEAR_PATTERN = /^(?:20\d\d(?:[0-5]\d+)?|(?:[0-3]\d){2}20\d\d)$/;
 const UNIX_TIME_PATTERN = /^[12]\d{9}(?:\d{3}){0,3}$/;
 
 /**
- * Whether the id of a run has a year or a Unix time. Such an id does not come again, so its record may expire. Any other
+ * Whether the id of a run has a year or a Unix time. Such an id does not come again, so its record may be pruned. Any other
  * may be that of a migration, which must never run again, or that of a daily job, which must.
  */
 export function hasTime(id: string): boolean {

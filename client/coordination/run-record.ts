@@ -7,6 +7,11 @@ import type { Turn } from './lead.ts';
  * every release, the record of an unfinished run starts with `attempt N `.
  */
 const UNFINISHED_PATTERN = /^attempt (\d+) (?:after (\d+) stops )?/;
+/** Matches a finished record that may be pruned. It names its job, since the keys of the job `a/b` are among those of `a`. */
+const PRUNABLE_PATTERN = /^done by .*? at (\S+Z) for (".*")$/s;
+
+/** Without `keep`, an unfinished record expires after this time, and a finished one stays at least as long. */
+export const DEFAULT_KEEP_SECONDS = 86_400;
 
 /** How far an unfinished run has got. */
 export interface Progress {
@@ -17,15 +22,20 @@ export interface Progress {
   readonly text?: string;
 }
 
-/** The key that records the progress of a run of `once`. It expires `keepSeconds` after its last write, if that is finite. */
+/**
+ * The key that records the progress of a run of `once`. It expires `keepSeconds` after its last write, if that is finite.
+ * Without `keepSeconds`, a finished record stays until `old-records.ts` removes it.
+ */
 export class RunRecord {
   readonly #context: ClientContext;
+  readonly #name: string;
   readonly #key: string;
-  readonly #keepSeconds: number;
+  readonly #keepSeconds: number | undefined;
 
-  constructor(context: ClientContext, key: string, keepSeconds: number) {
+  constructor(context: ClientContext, name: string, id: string, keepSeconds: number | undefined) {
     this.#context = context;
-    this.#key = key;
+    this.#name = name;
+    this.#key = recordPrefixOf(name) + id;
     this.#keepSeconds = keepSeconds;
   }
 
@@ -40,16 +50,33 @@ export class RunRecord {
 
   /** Writes under the lock's guard. */
   async write(state: Progress | 'done', { guard }: Turn): Promise<void> {
-    const value = `${describe(state)} by ${this.#context.processName()}`;
-    const expiry = this.#keepSeconds === Infinity ? {} : { ttl: this.#keepSeconds };
     try {
-      await this.#context.request('set', { key: this.#key, value, if: guard, ...expiry });
+      await this.#context.request('set', { key: this.#key, if: guard, ...this.#contentOf(state) });
     } catch (error) {
       // `close` has released the lock, so the guard fails. To the caller, CONFLICT would mean that no attempts are left.
       const isConflict = hasCode(error, 'CONFLICT');
       throw isConflict && this.#context.closing.aborted ? closedError('once') : error;
     }
   }
+
+  #contentOf(state: Progress | 'done'): { readonly value: string; readonly ttl?: number } {
+    const value = `${describe(state)} by ${this.#context.processName()}`;
+    if (this.#keepSeconds === Infinity) return { value };
+    if (this.#keepSeconds !== undefined || state !== 'done')
+      return { value, ttl: this.#keepSeconds ?? DEFAULT_KEEP_SECONDS };
+    const time = new Date(this.#context.clock.date()).toISOString();
+    return { value: `${value} at ${time} for ${JSON.stringify(this.#name)}` };
+  }
+}
+
+export function recordPrefixOf(name: string): string {
+  return `/once/${name}/`;
+}
+
+/** When a run of this job finished without `keep`, in milliseconds since the epoch. Undefined for any other record. */
+export function finishTimeOf(name: string, record: string): number | undefined {
+  const [, time = '', job] = PRUNABLE_PATTERN.exec(record) ?? [];
+  return job === JSON.stringify(name) ? Date.parse(time) || undefined : undefined;
 }
 
 function describe(state: Progress | 'done'): string {

@@ -52,7 +52,7 @@ const LOCK_FLAGS = {
   keep: {
     type: 'string',
     value: 'TIME|forever',
-    about: 'how long to record the RUN (default: 1d if its id has a year or a Unix time)',
+    about: 'how long to record the RUN; required unless its id has a year or a Unix time',
   },
   'conflict-exit-code': {
     type: 'integer',
@@ -84,8 +84,8 @@ With --once, COMMAND succeeds only once for each RUN id, such as a date, even if
 until it is done and exit with 0. If it fails, the next one tries, up to 3 attempts in all. If SIGTERM or SIGINT arrives
 while COMMAND runs, the RUN is not done, whatever COMMAND exits with. The first ten such stops do not count as attempts.
 
-A RUN can run again when its record expires, so a migration needs --keep forever, even if its id is a timestamp. An id without a
-year or a Unix time requires --keep.
+Without --keep, a finished RUN is recorded until it is a day old and NAME has 10,000 newer ones. A RUN can run again once its
+record is gone. An id without a year or a Unix time requires --keep.
 
   raftline lock report -- ./make-report
   raftline lock report --wait 0 -- ./make-report     only if nobody holds it

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import type { Client, ClientError, Turn } from '../../../client/client.ts';
+import { ignoring } from '../../../client/errors.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { long, slow } from '../../shared/long.ts';
 import { collect, failureOf } from '../../shared/scripted-server.ts';
@@ -183,12 +184,17 @@ describe(
       expect(await client.once('migrate', 'v42', () => {}, { keep: 60 })).to.equal(true);
     });
 
-    it('an id with a time is recorded for a day', async () => {
+    it('without keep, the record of an attempt expires after a day, and that of a finished run does not', async () => {
       const client = cluster.client();
-      await client.once('daily', '2027-01-05', () => {});
-      const { lease } = await client.get('/once/daily/2027-01-05');
+      const id = '20270108120000_add_users';
+      await failureOf(client.once('migrate', id, () => Promise.reject(new Error('failed'))));
+      const { lease } = await client.get(`/once/migrate/${id}`);
       const { leases } = await client.request('leases', { lease: Number(lease) });
       expect(leases).to.have.nested.property('[0].ttl', 86_400);
+      await client.once('migrate', id, () => {});
+      await client.request('revoke', { lease: Number(lease) }).catch(ignoring('LEASE_NOT_FOUND'));
+      expect((await client.get(`/once/migrate/${id}`)).lease).to.equal(undefined);
+      expect(await client.once('migrate', id, () => expect.fail('it ran again'))).to.equal(false);
     });
 
     slow.it('keep: Infinity records a run for good, also after an attempt whose record expires', async () => {

@@ -59,6 +59,13 @@ describe(
         expect(await cluster.client().get('/once/migrate/v41')).to.include({ value: null });
       });
 
+      slow.it('without --keep, the record of a finished run does not expire', async () => {
+        const id = '20270108120000_add_users';
+        expect(await runOnce('--once', id)).to.include({ status: 0 });
+        expect((await cluster.client().get(`/once/migrate/${id}`)).value).to.match(/^done /);
+        expect(await leaseOf(id)).to.equal(undefined);
+      });
+
       slow.it('records the run for the time of --keep, or forever', async () => {
         expect(await runOnce('--once', 'v42', '--keep', '7d')).to.include({ status: 0 });
         const lease = Number(await leaseOf('v42'));
