@@ -1,6 +1,6 @@
 import { type CommentNode, Properties, type PropertyNode } from 'properties-file/parser';
 import type { ConfigMap } from '../../config/document/tree.ts';
-import { pathOfProperty, renderedNameOf } from '../../config/engine/properties.ts';
+import { additiveListOf, pathOfProperty, renderedNameOf } from '../../config/engine/properties.ts';
 import { lineAt } from '../../src/text/json-fault.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { isCondition } from './spring-conditions.ts';
@@ -72,12 +72,18 @@ function isSeparator({ rawLine }: CommentNode): boolean {
   return DOCUMENT_SEPARATOR.test(rawLine);
 }
 
-/** Outside Spring the separator is an ordinary comment, so sections are merged unless they repeat a name or have conditions. */
+/** Outside Spring the separator is an ordinary comment, so sections are merged unless they repeat a name or a list of imports, or have conditions. */
 function mergeIfIndependent(sections: Section[]): Section[] {
   const entries = sections.flatMap(({ root }) => [...root]);
   const root = new Map(entries);
-  if (root.size < entries.length || sections.some(hasCondition)) return sections;
+  const lists = sections.flatMap(additiveListsIn);
+  const hasRepetition = root.size < entries.length || new Set(lists).size < lists.length;
+  if (hasRepetition || sections.some(hasCondition)) return sections;
   return [{ line: 1, root, nodes: new Map(sections.flatMap(({ nodes }) => [...nodes])) }];
+}
+
+function additiveListsIn({ nodes }: Section): string[] {
+  return [...new Set([...nodes.values()].flatMap(({ key }) => additiveListOf(key) ?? []))];
 }
 
 function hasCondition({ nodes }: Section): boolean {

@@ -12,7 +12,7 @@ import { excerpt } from '../../src/wire/text.ts';
 import { formatCount, quoteIfNeeded } from '../program/output.ts';
 import { findSpreadConditions } from './spring-conditions.ts';
 import { toSpringDocuments } from './spring-document.ts';
-import { mergeAsSpring } from './spring-merge.ts';
+import { checkAdditiveLists, mergeAsSpring } from './spring-merge.ts';
 import { selectByProfiles } from './spring-profiles.ts';
 import {
   type ConfigDocument,
@@ -93,11 +93,17 @@ export async function parseSettings(
   format: SettingFormat,
   options: SettingsOptions,
 ): Promise<Map<string, string>> {
-  const documents = selectDocuments(await parseDocuments(text, format, options), format, options.documents);
+  const positions = new Positions();
+  const parsing = options.documents === undefined ? options : recordingIn(positions, options);
+  const documents = selectDocuments(await parseDocuments(text, format, parsing), format, options.documents);
   const layers = documents.map(({ root }) => {
     if (root instanceof Map) return root;
     throw new SettingsError('the top level is not a mapping, so its values have no names to use as keys');
   });
+  if (documents.length > 1)
+    asSettingsError(() =>
+      checkAdditiveLists(toSpringDocuments(documents, format === 'properties', positions)),
+    );
   const segments = layers.flatMap(layer =>
     [...layer.keys()].flatMap(name => [firstSegmentOf(name), escapeName(name)]),
   );
@@ -171,19 +177,26 @@ function withProfiles(parse: Parser, format: SettingFormat, profiles: readonly s
     if (format !== 'yaml' && format !== 'properties')
       throw new SettingsError('only YAML and properties files have Spring profiles; leave out the profile');
     const positions = new Positions();
-    const documents = parse(text, {
-      ...options,
-      onMember(...member) {
-        positions.add(...member);
-        options.onMember?.(...member);
-      },
-    });
-    const selected = selectByProfiles(toSpringDocuments(documents, format === 'properties'), profiles);
+    const documents = parse(text, recordingIn(positions, options));
+    const selected = selectByProfiles(
+      toSpringDocuments(documents, format === 'properties', positions),
+      profiles,
+    );
     const root = mergeAsSpring(selected, (copy, original, document) => {
       const { line = document.line, span } = positions.get(original.parent, original.name) ?? {};
       options.onMember?.(copy.parent, copy.name, line, span);
     });
     return [{ line: 1, root }];
+  };
+}
+
+function recordingIn(positions: Positions, options: ParseOptions): ParseOptions {
+  return {
+    ...options,
+    onMember(...member) {
+      positions.add(...member);
+      options.onMember?.(...member);
+    },
   };
 }
 
@@ -230,7 +243,7 @@ function selectDocuments(
     const advice =
       spreadConditionsOf(documents, format).length > 0
         ? 'choose those of a Spring profile with --profile NAME'
-        : 'choose one with --document 1, apply one over another with --document 1,2, or merge all as Spring does with --profile default';
+        : 'choose one with --document 1, apply one over another with --document 1,2, or merge all as Spring does with --profile NAME';
     throw new SettingsError(`it has ${documents.length} documents, at lines ${lines}; ${advice}`);
   }
   const selected = numbers?.map(number => {

@@ -1,7 +1,7 @@
 /* A document of a file as Spring sees it: a list of properties, in which nesting and dots mean the same. */
-import { type ConfigMap, type ConfigNode, checkDepth } from '../../config/document/tree.ts';
+import { type ConfigMap, type ConfigNode, checkDepth, Literal } from '../../config/document/tree.ts';
 import { namesOfPath } from '../../config/engine/properties.ts';
-import { type ConfigDocument, rejectLine } from './tree.ts';
+import { type ConfigDocument, type Positions, rejectLine } from './tree.ts';
 
 /** Aliases can give a small file any number of properties. */
 const MAX_PROPERTIES = 200_000;
@@ -12,6 +12,7 @@ export interface SpringDocument {
 }
 
 export interface SpringProperty extends ReturnType<typeof namesOfPath> {
+  readonly line: number;
   /** The members that lead to it, from the top of its document. */
   readonly steps: readonly Step[];
   /** A list is one value, and so is an empty mapping. */
@@ -23,10 +24,14 @@ export interface Step {
   readonly name: string;
 }
 
-/** `hasPathsAsNames` is true for a properties file, whose parser has turned `db.host` into `db/host`. */
+/**
+ * `hasPathsAsNames` is true for a properties file, whose parser has turned `db.host` into `db/host`. A property without
+ * one of the `positions` gets the line of its document.
+ */
 export function toSpringDocuments(
   documents: readonly ConfigDocument[],
   hasPathsAsNames: boolean,
+  positions?: Positions,
 ): SpringDocument[] {
   let count = 0;
   return documents.map(({ line, root }) => {
@@ -40,10 +45,23 @@ export function toSpringDocuments(
           `starts a document that exceeds the limit of ${MAX_PROPERTIES} values; split the file`,
         );
       const path = steps.flatMap(({ name }) => (hasPathsAsNames ? name.split('/') : name));
-      properties.push({ ...namesOfPath(path), steps, value });
+      const { parent, name } = steps.at(-1) as Step;
+      properties.push({
+        ...namesOfPath(path),
+        line: positions?.get(parent, name)?.line ?? line,
+        steps,
+        value,
+      });
     }
     return { line, properties };
   });
+}
+
+/** The texts of a list's items, or that of a scalar. */
+export function textsOf(value: ConfigNode): string[] {
+  return (Array.isArray(value) ? value : [value]).flatMap(item =>
+    item instanceof Literal ? item.spelling : typeof item === 'string' ? item : [],
+  );
 }
 
 function* valuesIn(

@@ -1,8 +1,14 @@
 /* Merges documents by property name, as Spring does, and as `render` merges layers into properties. */
 import { markBareName } from '../../config/document/bare-marks.ts';
 import { type ConfigMap, isBlank } from '../../config/document/tree.ts';
-import { findOverriddenInSpring, namesOfPath } from '../../config/engine/properties.ts';
-import type { SpringDocument, SpringProperty, Step } from './spring-document.ts';
+import {
+  describeDroppedItem,
+  findDroppedItem,
+  findOverriddenInSpring,
+  namesOfPath,
+} from '../../config/engine/properties.ts';
+import { type SpringDocument, type SpringProperty, type Step, textsOf } from './spring-document.ts';
+import { rejectLine } from './tree.ts';
 
 /** Reports which member of a document has become a member of the result. A later report replaces an earlier one. */
 type CopyListener = (copy: Step, original: Step, document: SpringDocument) => void;
@@ -13,6 +19,7 @@ interface SourcedProperty extends SpringProperty {
 }
 
 export function mergeAsSpring(documents: readonly SpringDocument[], onCopy: CopyListener): ConfigMap {
+  checkAdditiveLists(documents);
   const properties = propertiesInEffect(documents);
   const valueIds = new Set(properties.map(({ path }) => idOf(path)));
   const root: ConfigMap = new Map();
@@ -35,6 +42,22 @@ export function mergeAsSpring(documents: readonly SpringDocument[], onCopy: Copy
     copy(parent, name, steps.at(-1) as Step);
   }
   return root;
+}
+
+/** Throws a `SettingsError` if merging the documents would lose an import or an include. */
+export function checkAdditiveLists(documents: readonly SpringDocument[]): void {
+  const dropped = findDroppedItem(
+    documents.flatMap(({ properties }, index) =>
+      properties.map(({ name, line, value }) => ({
+        name,
+        line,
+        texts: textsOf(value),
+        source: { key: name, layer: { index } },
+      })),
+    ),
+  );
+  if (dropped !== undefined)
+    rejectLine(dropped.later.line, describeDroppedItem(dropped.list, `line ${dropped.earlier.line}`));
 }
 
 /** A property that is overridden at its own path stays, since it gives its override a place in the order. */

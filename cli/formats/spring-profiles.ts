@@ -1,9 +1,9 @@
 /* Chooses the documents that Spring Boot uses when it is started with `--spring.profiles.active=PROFILES`. */
-import { type ConfigNode, Literal } from '../../config/document/tree.ts';
+import type { ConfigNode } from '../../config/document/tree.ts';
 import { namesOfPath } from '../../config/engine/properties.ts';
 import { quoteIfNeeded } from '../program/output.ts';
 import { holds, isCondition, profilesIn } from './spring-conditions.ts';
-import type { SpringDocument, SpringProperty } from './spring-document.ts';
+import { type SpringDocument, type SpringProperty, textsOf } from './spring-document.ts';
 import { formatTruncatedList, rejectLine, SettingsError } from './tree.ts';
 
 /* In a properties file, each of these lists may also have a property for each item. */
@@ -32,19 +32,24 @@ export function selectByProfiles(
   const active = expandProfiles(unconditional, profiles);
   const selected = documents.filter(document => isSelected(document, active));
   for (const document of selected) checkDecidable(document);
+  for (const document of documents) checkGroups(document, active);
   checkKnown(documents, profiles);
+  // Neither property is ever added, since Spring rejects both in a file such as `application-prod.properties`.
+  const hasActive = selected.some(({ properties }) => properties.some(({ name }) => ACTIVE.test(name)));
+  const ownChoice = hasActive ? ACTIVE : FALLBACK;
   return selected.map(({ line, properties }) => ({
     line,
     properties: properties
       .filter(property => !isCondition(property))
-      .map(property => (ACTIVE.test(property.name) ? activating(property, profiles) : property)),
+      .map(property => (ownChoice.test(property.name) ? activating(property, profiles) : property)),
   }));
 }
 
 /** The file's own choice, usually `dev`, would turn on the development beans in production. */
-function activating({ steps }: SpringProperty, profiles: readonly string[]): SpringProperty {
+function activating({ name, line, steps }: SpringProperty, profiles: readonly string[]): SpringProperty {
   return {
-    ...namesOfPath(['spring', 'profiles', 'active']),
+    ...namesOfPath(['spring', 'profiles', ACTIVE.test(name) ? 'active' : 'default']),
+    line,
     steps: steps.map(({ parent, name }) => ({ parent, name: name.replace(/\[\d+\]$/, '') })),
     value: profiles.join(','),
   };
@@ -76,7 +81,7 @@ function checkDecidable(document: SpringDocument): void {
       line,
       `starts a document with ${quoteIfNeeded(other.name)}, which no profile decides; replace it with spring.config.activate.on-profile`,
     );
-  const addition = properties.find(({ name }) => INCLUDE.test(name) || GROUP.test(name));
+  const addition = properties.find(({ name }) => INCLUDE.test(name));
   if (addition !== undefined && expressionsOf(document).length > 0)
     rejectLine(
       line,
@@ -84,10 +89,23 @@ function checkDecidable(document: SpringDocument): void {
     );
 }
 
+/** Spring reads the groups before it knows any profile, and so ignores the condition of their document. */
+function checkGroups(document: SpringDocument, active: ReadonlySet<string>): void {
+  if (expressionsOf(document).length === 0) return;
+  for (const property of document.properties) {
+    const group = groupOf(property);
+    if (group !== undefined && active.has(group))
+      rejectLine(
+        property.line,
+        `sets ${quoteIfNeeded(property.name)} below a condition, which Spring ignores for a group; move it to a document without a condition`,
+      );
+  }
+}
+
 /** With a misspelt profile, production would get the values that are meant for development. */
 function checkKnown(documents: readonly SpringDocument[], profiles: readonly string[]): void {
   const known = new Set(documents.flatMap(expressionsOf).flatMap(profilesIn));
-  if (known.size === 0 || profiles.every(profile => profile === 'default')) return;
+  if (known.size === 0 || profiles.includes('default')) return;
   for (const property of documents.flatMap(({ properties }) => properties)) {
     const group = groupOf(property);
     if (group !== undefined) known.add(group);
@@ -95,8 +113,10 @@ function checkKnown(documents: readonly SpringDocument[], profiles: readonly str
       for (const profile of itemsOf(property.value)) if (!PLACEHOLDER.test(profile)) known.add(profile);
   }
   if (profiles.some(profile => known.has(profile))) return;
+  // With `default` alone, the application would no longer start with its own profile.
+  const names = quoteIfNeeded([...profiles, 'default'].join(','));
   throw new SettingsError(
-    `it has no profile ${formatTruncatedList(profiles)}, only ${formatTruncatedList([...known])}; correct the name, or if none of these applies, use --profile default, or "profile: default" for a layer`,
+    `it has no profile ${formatTruncatedList(profiles)}, only ${formatTruncatedList([...known])}; correct the name, or if none of these applies, use --profile ${names}, or "profile: ${names}" for a layer`,
   );
 }
 
@@ -126,8 +146,5 @@ function fixedItemsOf(
 }
 
 function itemsOf(value: ConfigNode): string[] {
-  return (Array.isArray(value) ? value : [value]).flatMap(item => {
-    const text = item instanceof Literal ? item.spelling : typeof item === 'string' ? item : '';
-    return text.split(',').flatMap(part => part.trim() || []);
-  });
+  return textsOf(value).flatMap(text => text.split(',').flatMap(part => part.trim() || []));
 }

@@ -12,6 +12,7 @@ import type { Layer } from './manifest.ts';
 import { Problems } from './problems.ts';
 import { describeFault, ENCRYPT_ALL_ADVICE, resolveSecrets } from './secret-faults.ts';
 import { describeFileError, formatOf, locate, readSourceFile, type SourceFile } from './source-file.ts';
+import { checkSpringLists } from './spring-lists.ts';
 
 export interface LayerFile extends Layer {
   readonly source: SourceFile;
@@ -34,6 +35,7 @@ export async function readLayerFiles(
     if (bases === undefined) continue;
     checkBareNames(file, bases, problems);
     checkInheritedSecrets(file, bases, problems);
+    checkSpringLists(file, files, problems);
   }
   return files;
 }

@@ -1,6 +1,9 @@
 /* Chooses the properties of a rendered file, so that Spring binds it as it would bind the layers. */
 
+import { parseJson } from '../../src/wire/json.ts';
 import { trimName } from '../document/shape.ts';
+import { DocumentError } from '../document/tree.ts';
+import { quoteKey } from './findings/phrases.ts';
 import { allMembers, type Reading } from './read.ts';
 import { secretsIn } from './reading/merge.ts';
 import {
@@ -14,10 +17,24 @@ import {
   SPRING_IDS,
 } from './reading/property-names.ts';
 import { findReplacedItems, withoutReplacedItems } from './reading/replaced-lists.ts';
+import {
+  additiveListOf,
+  type DroppedItem,
+  describeDroppedItem,
+  findDroppedItem,
+  type ListProperty,
+} from './reading/spring-lists.ts';
 import type { ReadFinding } from './reading/warnings.ts';
 import type { Secret } from './secrets.ts';
 
-export { findOverriddenInSpring, namesOfPath, withoutReplacedItems };
+export {
+  additiveListOf,
+  describeDroppedItem,
+  findDroppedItem,
+  findOverriddenInSpring,
+  namesOfPath,
+  withoutReplacedItems,
+};
 
 export interface PropertiesFile {
   /** Spring applies each document over the previous one. */
@@ -27,9 +44,13 @@ export interface PropertiesFile {
   readonly findings: readonly ReadFinding[];
 }
 
-/** Throws a `DocumentError` if one revision gave a layer two values with one name, such as `a.b` and `a: {b: …}`. */
+/**
+ * Throws a `DocumentError` if one revision gave a layer two values with one name, such as `a.b` and `a: {b: …}`, or if
+ * the file would lack an import or an include of an earlier layer.
+ */
 export function readProperties(reading: Reading): PropertiesFile {
   const { properties: all, findings: spellings } = listProperties(reading.document());
+  if (all.some(({ name }) => additiveListOf(name) !== undefined)) checkAdditiveLists(reading);
   const overridden = findOverridden(all, name => name);
   const properties = all.filter(property => !overridden.has(property));
   const secrets = [
@@ -48,6 +69,25 @@ export function readProperties(reading: Reading): PropertiesFile {
     secrets,
     findings,
   };
+}
+
+function checkAdditiveLists(reading: Reading): void {
+  const dropped = findDroppedItemIn(reading);
+  if (dropped === undefined) return;
+  const { list, earlier, later } = dropped;
+  throw new DocumentError(describeDroppedItem(list, quoteKey(earlier.source.key)), later.source.key);
+}
+
+/** Finds an import or an include that a later layer replaces. One that a null erases does not count. */
+export function findDroppedItemIn(reading: Reading): DroppedItem<ListProperty> | undefined {
+  const properties = reading.values().flatMap(({ prefix, layerIndex, key, text }) => {
+    const name = nameOf(key.slice(prefix.length).split('/'));
+    if (additiveListOf(name) === undefined) return [];
+    const list = parseJson(text);
+    const texts = Array.isArray(list) ? list.filter(item => typeof item === 'string') : [text];
+    return [{ name, texts, source: { key, layer: { index: layerIndex } } }];
+  });
+  return findDroppedItem([...properties]);
 }
 
 /**

@@ -90,6 +90,72 @@ describe('the documents of Spring profiles', () => {
     });
   });
 
+  it('without spring.profiles.active, the given names replace spring.profiles.default', async () => {
+    expect({
+      nested: await read(['spring: {profiles: {default: dev}}'], 'prod,eu'),
+      items: await read(['spring.profiles.default[0]=a\nspring.profiles.default[1]=b'], 'prod', 'properties'),
+      none: await read(['spring.profiles.default: dev'], 'default'),
+      both: await read(['spring.profiles.default: dev', 'spring.profiles.active: test'], 'prod'),
+      neither: await read(['a: 1'], 'prod'),
+    }).to.deep.equal({
+      nested: { spring: { profiles: { default: 'prod,eu' } } },
+      items: { 'spring/profiles/default': 'prod' },
+      none: { 'spring.profiles.default': 'default' },
+      both: { 'spring.profiles.default': 'dev', 'spring.profiles.active': 'prod' },
+      neither: { a: 1 },
+    });
+  });
+
+  it('a profile without a document is advised to add default, and stays active', async () => {
+    const documents = ['spring.profiles.active: dev', `${ON}: dev\ndebug: true`];
+    expect(await rejectionOf(documents, 'qa')).to.include(
+      'use --profile qa,default, or "profile: qa,default"',
+    );
+    expect(await read(documents, 'qa,default')).to.deep.equal({ 'spring.profiles.active': 'qa,default' });
+  });
+
+  it('a group below a condition is refused if its profile is active, whether or not the condition holds', async () => {
+    for (const condition of ['prod', 'dev']) {
+      const withGroup = (name: string) => [
+        'spring.profiles.group.prod: db',
+        `${ON}: ${condition}\nspring.profiles.group.${name}: pool`,
+      ];
+      for (const name of ['prod', 'db'])
+        expect(await rejectionOf(withGroup(name), 'prod')).to.include(
+          `line 4 sets spring.profiles.group.${name} below a condition`,
+        );
+      expect(await rejectionOf(withGroup('other'), 'prod')).to.include('accepted');
+    }
+  });
+
+  for (const list of ['spring.config.import', 'spring.profiles.include'])
+    describe(`a later ${list}`, () => {
+      const CASES: [form: string, format: string, earlier: string, lacking: string, whole: string][] = [
+        ['a text', 'yaml', `${list}: a`, `${list}: b`, `${list}: a, b`],
+        ['a list', 'yaml', `${list}: [a, b]`, `${list}: [b, c]`, `${list}: [a, b, c]`],
+        ['an empty list', 'yaml', `${list}: a`, `${list}: []`, `${list}: [a]`],
+        ['another spelling', 'yaml', `${list}: a`, `${list.toUpperCase()}: b`, `${list.toUpperCase()}: a,b`],
+        ['single items', 'properties', `${list}=a`, `${list}[0]=b`, `${list}[0]=a\n${list}[1]=b`],
+      ];
+      for (const [form, format, earlier, lacking, whole] of CASES)
+        it(`must repeat the earlier items, as ${form}`, async () => {
+          expect(await rejectionOf([earlier, `x: 1\n${lacking}`], 'prod', format)).to.include(
+            `line 4 lacks an item of the ${list} in line 1`,
+          );
+          expect(await rejectionOf([earlier, lacking, whole], 'prod', format)).to.include('accepted');
+        });
+    });
+
+  it('an import counts only if its document is selected, and is the same with optional:', async () => {
+    const documents = [
+      'spring.config.import: optional:file:a',
+      `${ON}: dev\nspring.config.import: file:b`,
+      `${ON}: prod\nspring.config.import: file:a,file:c`,
+    ];
+    expect(await read(documents, 'prod')).to.deep.equal({ 'spring.config.import': 'file:a,file:c' });
+    expect(await rejectionOf(documents, 'dev')).to.include('line 4 lacks an item');
+  });
+
   describe('a later document', () => {
     const CASES: [rule: string, format: string, documents: string[], result: object][] = [
       ['replaces a list', 'yaml', ['a: [1, 2]', 'a: [3]'], { a: [3] }],

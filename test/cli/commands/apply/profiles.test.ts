@@ -37,7 +37,7 @@ layers:
       slow.it('writes nothing unless it has a profile that the file knows', async () => {
         const refusals: [flags: string[], message: string][] = [
           [[], 'with --profile NAME'],
-          [['--profile', 'lvie'], 'use --profile default'],
+          [['--profile', 'lvie'], 'use --profile lvie,default'],
           [['--profile', ''], '--profile must be names'],
           [['--profile', '!live'], '--profile must be names'],
           [['--profile', 'live', '--document', '1'], 'cannot be combined'],
@@ -48,6 +48,65 @@ layers:
           expect(status).to.equal(2);
         }
         expect(await cluster.run('list', '/app/')).to.include({ out: '' });
+      });
+    });
+
+    describe('an import that a later list lacks', () => {
+      const BASE = 'name: shop\nspring:\n  config:\n    import: [file:mail, file:db]\n';
+      const LAYERS: [file: string, lacking: string, whole: string][] = [
+        [
+          'live.yaml',
+          'spring: {config: {import: file:db}}',
+          'spring: {config: {import: "file:mail,file:db"}}',
+        ],
+        ['live.yaml', 'spring.config.import: []', 'spring: {config: {import: null}}'],
+        [
+          'live.properties',
+          'spring.config.import[0]=file:db',
+          'spring.config.import=file:mail,file:db,file:x',
+        ],
+      ];
+      const importInto = (prefix: string, file: string, text: string, ...flags: string[]) =>
+        cluster.run('import', cluster.write(file, text), '--prefix', prefix, ...flags);
+
+      for (const [file, lacking, whole] of LAYERS) {
+        slow.it(`stops apply at the line of a layer with ${lacking}`, async () => {
+          repo.write({
+            'raftline.yaml': `layers:\n  /base/: { file: base.yaml }\n  /live/: { file: ${file}, base: /base/ }\n`,
+            'base.yaml': BASE,
+            [file]: `size: 1\n${lacking}`,
+          });
+          const { status, err } = await repo.run(['apply', '--check']);
+          expect(err)
+            .to.include(`${file}:2: /live/spring`)
+            .and.include('spring.config.import in base.yaml:4');
+          expect(status).to.equal(2);
+          repo.write({ [file]: whole });
+          await repo.apply('--check');
+        });
+
+        slow.it(`stops render of a layer with ${lacking}`, async () => {
+          await importInto('/base/', 'base.yaml', BASE);
+          await importInto('/lacking/', file, lacking);
+          await importInto('/whole/', file, whole);
+          const renderOver = (layer: string) =>
+            cluster.run('render', '/base/', layer, '--format', 'properties');
+          const { status, out, err } = await renderOver('/lacking/');
+          expect(err).to.include('lacks an item of the spring.config.import in "/base/spring/config/import"');
+          expect({ status, out }).to.deep.equal({ status: 2, out: '' });
+          expect(await renderOver('/whole/')).to.include({ status: 0, err: '' });
+        });
+      }
+
+      slow.it('stops an import that merges documents without a profile', async () => {
+        const text = 'spring.config.import[0]=file:a\n#---\nspring.config.import=file:b\n';
+        const errorOf = async (...flags: string[]) =>
+          (await importInto('/a/', 'a.properties', text, ...flags)).err;
+        expect(await errorOf())
+          .to.include('it has 2 documents')
+          .and.include('with --profile NAME');
+        expect(await errorOf('--document', '1,2')).to.include('line 3 lacks an item');
+        expect(await errorOf('--document', '2')).to.equal('');
       });
     });
 
