@@ -1,11 +1,12 @@
 import { Ajv } from 'ajv';
 import { expect } from 'chai';
-import { parse as parseYaml, stringify as stringifyYaml } from 'yaml';
+import { stringify as stringifyYaml } from 'yaml';
 import { Rng } from '../../../sim/core/rng.ts';
 import { encodeBinaryValue } from '../../../src/wire/binary-value.ts';
 import { long, slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
+import { parseYamlAsJson } from '../../shared/yaml.ts';
 
 type JsonObject = Readonly<Record<string, unknown>>;
 
@@ -102,7 +103,7 @@ describe(
       expect((await importText(out)).status, label).to.equal(0);
       expect(await client.ping(), label).to.include({ rev });
 
-      expect(format === 'json' ? JSON.parse(out) : parseYaml(out), label).to.deep.equal(document);
+      expect(format === 'json' ? JSON.parse(out) : parseYamlAsJson(out), label).to.deep.equal(document);
 
       if (schema !== undefined) {
         const edited = mutated(rng, document);

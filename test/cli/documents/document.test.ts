@@ -117,7 +117,7 @@ describe(
       const { status, out, err } = await cluster.run('export', '/p', '--format', 'yaml');
       expect([status, out]).to.deep.equal([
         0,
-        `db:\n  password: ${KEPT_VALUE}\n  port: 5432\nlogo: ${LOGO}\nratios:\n  - 1.0\n  - "no"\nтип: "007"\n`,
+        `db:\n  password: ${KEPT_VALUE}\n  port: 5432\nlogo: !!binary /wA=\nratios:\n  - 1.0\n  - "no"\nтип: "007"\n`,
       ]);
       expect(err).to.match(/lease, such as \/p\/lock\n.*such as \/p\/\/odd\n.*1 value masked/);
       const revealed = await cluster.run('export', '/p/db/', '--format', 'json', '--reveal');

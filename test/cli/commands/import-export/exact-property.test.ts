@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { parse as parseYaml, stringify as stringifyYaml } from 'yaml';
+import { stringify as stringifyYaml } from 'yaml';
 import { planDocument } from '../../../../cli/documents/document-edit.ts';
 import { readDocument } from '../../../../cli/documents/prefix-document.ts';
 import type { Client } from '../../../../client/client.ts';
@@ -10,6 +10,7 @@ import { plainKeysOf } from '../../../shared/documents.ts';
 import { long, sampleSeeds, slow } from '../../../shared/long.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
+import { parseYamlAsJson } from '../../../shared/yaml.ts';
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -131,7 +132,7 @@ describe(
 
     async function exported(prefix: string, format: 'json' | 'yaml' = 'json'): Promise<Json> {
       const { out } = await cluster.run('export', prefix, '--format', format);
-      return format === 'json' ? JSON.parse(out) : parseYaml(out);
+      return format === 'json' ? JSON.parse(out) : parseYamlAsJson(out);
     }
 
     async function expectSeen(
