@@ -25,6 +25,8 @@ export class NetworkPath {
   isRefusing = false;
   /** The messages that are buffered while the path is cut. */
   #held: (() => void)[] | undefined;
+  /** TCP delivers nothing after a hole, so a connection that has lost a reliable message does not outlive the cut. */
+  #hasLostReliableMessage = false;
   #lastUnreliableArrival = 0;
   /** The arrival time of the last reliable message. Reliable messages arrive once and in order, as over TCP. */
   #lastReliableArrival = 0;
@@ -51,6 +53,8 @@ export class NetworkPath {
   heal(): void {
     this.isCut = false;
     this.isRefusing = false;
+    if (this.#hasLostReliableMessage) this.breakConnection();
+    this.#hasLostReliableMessage = false;
     const callbacks = this.#held ?? [];
     this.#held = undefined;
     for (const resend of callbacks) resend();
@@ -85,7 +89,10 @@ export class NetworkPath {
   transmit(isUnreliable: boolean, deliver: () => void): boolean {
     const isDuplicated = isUnreliable && this.#rng.chance(this.conditions.duplication);
     if (isUnreliable && this.#rng.chance(this.conditions.loss)) return false;
-    if (this.isCut && this.#held === undefined) return false;
+    if (this.isCut && this.#held === undefined) {
+      this.#hasLostReliableMessage ||= !isUnreliable;
+      return false;
+    }
     this.#scheduleDelivery(isUnreliable, deliver);
     if (isDuplicated) this.#scheduleDelivery(isUnreliable, deliver);
     return true;

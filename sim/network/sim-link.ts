@@ -109,6 +109,10 @@ export class SimLink implements PeerLink {
     return this.#isUp;
   }
 
+  get #hasWaitingFrames(): boolean {
+    return (this.#waitingFrames?.length ?? 0) > 0;
+  }
+
   get #isDefunct(): boolean {
     const { from } = this.#options;
     return this.#isClosed || !from.isRunning || from.incarnation !== this.#incarnation;
@@ -170,7 +174,9 @@ export class SimLink implements PeerLink {
 
   #onRejected(outcome: Outcome, backoffUs: number): void {
     this.#isHandshaking = false;
+    const hasLostMessages = this.#hasWaitingFrames;
     this.#waitingFrames = undefined;
+    if (hasLostMessages) this.#options.events.onDown(false);
     if (outcome.ok || outcome.error.retry === true) {
       this.#dialLater(backoffUs);
       return;
@@ -189,9 +195,10 @@ export class SimLink implements PeerLink {
   reset(): void {
     const { from, timeline, path, events } = this.#options;
     const wasUp = this.#isUp;
+    const hasLostMessages = wasUp || this.#hasWaitingFrames;
     this.#closeConnection();
     if (this.#isDefunct) return;
-    if (wasUp) from.runIoCallback(() => events.onDown(true));
+    if (hasLostMessages) from.runIoCallback(() => events.onDown(wasUp));
     const epoch = this.#connectionEpoch;
     timeline.after(path.sampleDelay() + (INITIAL_BACKOFF_MS * MS) / 2, () => {
       if (epoch === this.#connectionEpoch && !this.#isDefunct) this.#dial(INITIAL_BACKOFF_MS * MS);

@@ -10,7 +10,12 @@ import { type LinkEnd, SimLink, simCodec } from '../../sim/network/sim-link.ts';
 import { MS } from '../../sim/world/event-loop.ts';
 import { failure } from '../../src/wire/errors.ts';
 
-function startLink(timeline: Timeline, path: NetworkPath, accept: LinkEnd['accept']): SimLink {
+function startLink(
+  timeline: Timeline,
+  path: NetworkPath,
+  accept: LinkEnd['accept'],
+  onDown: (wasUp: boolean) => void = () => {},
+): SimLink {
   const node = (id: string): LinkEnd => ({
     id,
     incarnation: 1,
@@ -25,7 +30,7 @@ function startLink(timeline: Timeline, path: NetworkPath, accept: LinkEnd['accep
     from: node('n1'),
     to: node('n2'),
     handshake: {} as Handshake,
-    events: { onUp() {}, onDown() {}, onReply() {} },
+    events: { onUp() {}, onDown, onReply() {} },
     onSend() {},
     onArrival: () => true,
     deliversStaleMessages: false,
@@ -43,6 +48,47 @@ describe('a simulated link', () => {
     while (timeline.step(10 * MAX_BACKOFF_MS * MS));
     // Jitter shortens a delay by at most half.
     expect(handshakeTimesUs.length).to.be.within(10, 20);
+  });
+
+  describe('tells its node when it has lost a forwarded request, like a real one', () => {
+    const FORWARD: NodeMessage = { type: 'forward', number: 1, timeoutMs: 1, request: { op: 'status' } };
+
+    /** Sends a request during a cut, and heals the path. */
+    function sendDuringCut(buffersMessages: boolean) {
+      const timeline = new Timeline();
+      const path = new NetworkPath(timeline, new Rng(1));
+      const seen = { arrivals: 0, breaks: 0 };
+      const session = { receive: () => seen.arrivals++, onClosed() {} } as unknown as PeerSession;
+      const accept = () => ({ outcome: { ok: true, rev: 0 } as const, session });
+      const link = startLink(timeline, path, accept, () => seen.breaks++);
+      while (timeline.step(1_000 * MS));
+      path.cut(buffersMessages);
+      link.send(simCodec.encode(FORWARD));
+      path.heal();
+      while (timeline.step(2_000 * MS));
+      return seen;
+    }
+
+    it('in a cut', () => {
+      expect({ lossy: sendDuringCut(false), buffering: sendDuringCut(true) }).to.deep.equal({
+        lossy: { arrivals: 0, breaks: 1 },
+        buffering: { arrivals: 1, breaks: 0 },
+      });
+    });
+
+    it('with a rejected handshake', () => {
+      const timeline = new Timeline();
+      const breaks: { wasUp: boolean }[] = [];
+      const reject = () => ({
+        outcome: { ok: false, error: failure('CLUSTER_MISMATCH', 'another') } as const,
+      });
+      const path = new NetworkPath(timeline, new Rng(1));
+      const link = startLink(timeline, path, reject, wasUp => breaks.push({ wasUp }));
+      link.redial();
+      link.send(simCodec.encode(FORWARD));
+      while (timeline.step(2_000 * MS));
+      expect(breaks).to.deep.equal([{ wasUp: false }]);
+    });
   });
 
   describe('after more messages than its queue holds', () => {
