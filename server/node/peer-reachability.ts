@@ -41,6 +41,7 @@ export class PeerReachability implements Connections {
         listener.onLinkUp(peer);
       },
       onLinkDown: (peer, wasUp) => listener.onLinkDown(peer, wasUp),
+      onPeerAccepted: peer => listener.onPeerAccepted(peer),
       onPeerSuspected: peer => listener.onPeerSuspected(peer),
     };
   }

@@ -70,6 +70,8 @@ interface ForwardedRequest {
   readonly terms: WriteTerms;
   /** When this node noticed that the target is no longer the leader. */
   deposedAt: number | undefined;
+  /** When the target first replaced the connection that carries its replies, after the request was sent. */
+  reconnectedAt: number | undefined;
   /** The size of the request and its estimated reply, while it counts against the window. */
   bytes: number;
 }
@@ -131,7 +133,15 @@ export class RequestForwarder {
 
   forward(request: Request, responder: Responder, to: NodeAddress, terms: WriteTerms = { term: 0 }): void {
     this.#lastRequestNumber += 1;
-    const forwarded = { to, request, responder, terms, deposedAt: undefined, bytes: 0 };
+    const forwarded = {
+      to,
+      request,
+      responder,
+      terms,
+      deposedAt: undefined,
+      reconnectedAt: undefined,
+      bytes: 0,
+    };
     this.#pending.set(this.#lastRequestNumber, forwarded);
     if (!terms.overtakes && (this.#unsent.size > 0 || this.#isWindowFull))
       this.#unsent.add(this.#lastRequestNumber);
@@ -271,6 +281,16 @@ export class RequestForwarder {
     }
   }
 
+  /**
+   * Replies travel on the peer's own connection, which can break while the link to it stays up. A reply that was not
+   * lost with the old connection follows soon, so `sweep` waits for it as long as for that of a former leader.
+   */
+  onPeerAccepted(peer: string): void {
+    for (const [number, forwarded] of this.#pending)
+      if (forwarded.to.id === peer && !this.#unsent.has(number))
+        forwarded.reconnectedAt ??= this.#clock.now();
+  }
+
   onHeardFrom(peer: string): void {
     this.#heardAt.set(peer, this.#clock.now());
   }
@@ -327,17 +347,24 @@ export class RequestForwarder {
     }
   }
 
-  /** Fails requests that are past their deadline, or whose target was deposed and has not replied. */
+  /** Fails requests that are past their deadline, or whose target was deposed or has reconnected, and has not replied. */
   sweep(leader: string | null): void {
     const now = this.#clock.now();
+    const isOverdue = (since: number | undefined) =>
+      since !== undefined && now - since >= this.#deposedTimeoutMs;
     for (const [number, forwarded] of this.#pending) {
       const { to, responder } = forwarded;
       forwarded.deposedAt = to.id === leader ? undefined : (forwarded.deposedAt ?? now);
       if (responder.deadline < now) {
         this.#removePending(number);
         responder.reply(timeoutOutcome(forwarded.request, true));
-      } else if (forwarded.deposedAt !== undefined && now - forwarded.deposedAt >= this.#deposedTimeoutMs)
+      } else if (isOverdue(forwarded.deposedAt))
         this.#failAsLost(number, `${to.id} at ${to.address} is no longer the leader, and has not replied`);
+      else if (isOverdue(forwarded.reconnectedAt))
+        this.#failAsLost(
+          number,
+          `the connection from ${to.id} at ${to.address} was lost before its reply arrived`,
+        );
     }
     this.#dropAbandoned();
     this.#sendWaiting();

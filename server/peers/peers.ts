@@ -336,7 +336,10 @@ export class Peers<Message> implements Transport<Message> {
     const frame = this.#codec.encode(message);
     const outbound = this.#links.get(to);
     if (this.#isBypassed(outbound) && this.#replyOnInbound(to, frame)) return true;
-    return outbound?.link.send(frame) === true;
+    if (outbound?.link.send(frame) === true) return true;
+    // Nothing resends this reply. The peer stops waiting for it when the connection of its request closes.
+    if (frame.header.type === 'forwarded') disconnect(this.#inbound.get(to));
+    return false;
   }
 
   sharePassword(entry: VerifiedPassword): void {
@@ -449,6 +452,7 @@ export class Peers<Message> implements Transport<Message> {
       this.#closeStaleConnections(from);
     };
     // Replies that the peer sent while its connection was down are lost, so the listener must resend.
+    this.#listener.onPeerAccepted?.(from);
     this.#listener.onLinkUp(from);
     const { level } = this.#options;
     const welcome = {

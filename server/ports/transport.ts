@@ -18,6 +18,8 @@ export interface TransportListener<Message> {
    * connection never opened and nothing was sent.
    */
   onLinkDown(to: string, wasUp: boolean): void;
+  /** A peer has opened a new connection to this node. What it sent before may be lost, also if no link was down here. */
+  onPeerAccepted?(from: string): void;
   /**
    * A node seems to have crashed: its connections in both directions are closed, and a new one was refused. Called
    * again for each refusal. A proxy or a firewall can give the same signs for a node that is running.

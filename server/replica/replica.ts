@@ -178,6 +178,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     this.#components.forwarding.onLinkDown(to, wasUp);
   }
 
+  onPeerAccepted(from: string): void {
+    this.#components.forwarding.onPeerAccepted(from);
+  }
+
   /**
    * Starts a fast failover if the leader seems to have crashed. Skipped if most peers are unreachable too: the cause is
    * then more likely a shared proxy, and no election could succeed.

@@ -149,6 +149,10 @@ class NaiveNode implements Service, TransportListener<Message> {
     this.#forwarding.onLinkDown(to, wasUp);
   }
 
+  onPeerAccepted(from: string): void {
+    this.#forwarding.onPeerAccepted(from);
+  }
+
   #handleWrite(request: KeyWrite, responder: Responder): void {
     if (this.#isLeader) {
       const { id, timeout, forward, ...command } = request;

@@ -12,7 +12,7 @@ function peersWithLog(options: Partial<PeersOptions>) {
   let greeting: Handshake | undefined;
   const link = { isUp: true, send: () => true, redial: () => {}, reset: () => {}, close: () => {} };
   const codec = {
-    encode: (message: unknown): Frame => ({ header: { message }, lines: [] }) as unknown as Frame,
+    encode: (message: unknown): Frame => ({ header: { type: message, message }, lines: [] }),
     decode: (header: unknown): unknown => (header as { message: unknown }).message,
   };
   const listener = {
@@ -53,6 +53,23 @@ function peersWithLog(options: Partial<PeersOptions>) {
     say: (message: unknown) => session?.receive(codec.encode(message)),
   };
 }
+
+describe('a message that a full link drops', () => {
+  function closesConnectionOfPeer(type: string, isSent: boolean): boolean {
+    const link = { isUp: true, send: () => isSent, redial() {}, reset() {}, close() {} };
+    const node = peersWithLog({ dial: () => link });
+    node.peers.send('n2', type);
+    return node.isClosed();
+  }
+
+  it("closes the peer's connection if it is the reply to a forwarded request, which nothing resends", () => {
+    expect({
+      droppedReply: closesConnectionOfPeer('forwarded', false),
+      sentReply: closesConnectionOfPeer('forwarded', true),
+      droppedEntries: closesConnectionOfPeer('append', false),
+    }).to.deep.equal({ droppedReply: true, sentReply: false, droppedEntries: false });
+  });
+});
 
 describe('stage 8: connections from nodes that were added again', () => {
   it('a connection is closed when its node is added again with another data directory', () => {
