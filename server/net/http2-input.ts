@@ -1,3 +1,4 @@
+import { copyOutsidePool } from '../memory/buffer-pool.ts';
 import { HeaderDecoder } from './hpack.ts';
 import type { Headers } from './http2-fields.ts';
 import {
@@ -69,7 +70,7 @@ export class Http2Input {
       offset = end;
     }
     // Copied, since a slice would retain the whole chunk.
-    if (offset < bytes.length) this.#partialFrame = Buffer.from(bytes.subarray(offset));
+    if (offset < bytes.length) this.#partialFrame = copyOutsidePool(bytes.subarray(offset));
     return undefined;
   }
 

@@ -107,13 +107,13 @@ export class LineBuffer {
     return (length > this.#maxLineBytes && this.maxBytesOfLongLine?.(start)) || this.#maxLineBytes;
   }
 
-  /** The buffer doubles, so that each byte is copied only a few times. */
+  /** The buffer doubles, so that each byte is copied only a few times. A pooled one would keep its pool alive. */
   #grow(length: number, limit: number): boolean {
     const size = Math.max(length, Math.min(this.#partialLine.length * 2, limit));
     const reservedBytes = Math.max(0, size - UNBUDGETED_BYTES);
     if (this.#budget?.reserve(reservedBytes - this.#reservedBytes) === false) return false;
     this.#reservedBytes = reservedBytes;
-    const larger = Buffer.allocUnsafe(size);
+    const larger = Buffer.allocUnsafeSlow(size);
     this.#partialLine.copy(larger, 0, 0, this.partialBytes);
     this.#partialLine = larger;
     return true;

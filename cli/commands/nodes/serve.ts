@@ -4,6 +4,7 @@ import { resolve as resolvePath, sep } from 'node:path';
 import { isatty } from 'node:tty';
 import { format } from 'node:util';
 import { DataDirectoryError, DELETED_FILES_REASON } from '../../../server/disk/disk-errors.ts';
+import { shrinkBufferPool } from '../../../server/memory/buffer-pool.ts';
 import { disablePretenuring } from '../../../server/memory/heap.ts';
 import { HeapTooSmallError } from '../../../server/memory/heap-too-small.ts';
 import type { MemberState, NodeOptions, RunningNode } from '../../../server/node/options.ts';
@@ -204,6 +205,7 @@ async function serveUntilStopped(
   const { start } = await stage.load();
   // This changes V8 flags, which invalidates Node's built-in code cache, so do it only after loading the modules.
   disablePretenuring();
+  shrinkBufferPool();
   const node: RunningNode = await start(options);
   isStarting = false;
   if (node.inspector !== undefined) serveParentObserver(node.inspector);

@@ -1,8 +1,10 @@
+import { copyOutsidePool } from '../../memory/buffer-pool.ts';
+
 export const EMPTY_BUFFER = Buffer.alloc(0);
 
 /**
- * Buffers an incomplete message. The bytes are copied, since a slice would retain its whole chunk. The buffer
- * doubles, so the cost stays linear however fragmented the message is.
+ * Buffers an incomplete message. The bytes are copied, since a slice would retain its whole chunk or pool. The
+ * buffer doubles, so the cost stays linear however fragmented the message is.
  */
 export class IncomingBytes {
   #buffer: Buffer = EMPTY_BUFFER;
@@ -17,7 +19,7 @@ export class IncomingBytes {
     if (this.#size === 0) return bytes;
     const size = this.#size + bytes.length;
     if (size > this.#buffer.length) {
-      const larger = Buffer.allocUnsafe(2 * size);
+      const larger = Buffer.allocUnsafeSlow(2 * size);
       this.#buffer.copy(larger, 0, 0, this.#size);
       this.#buffer = larger;
     }
@@ -36,7 +38,7 @@ export class IncomingBytes {
     // Keep the buffer while the remainder fills a quarter of it. Copying after every message would take quadratic time.
     else if (this.#size > 0 && (consumed === 0 || 4 * size >= bytes.buffer.byteLength))
       this.#buffer = this.#buffer.subarray(consumed);
-    else this.#buffer = Buffer.from(bytes.subarray(consumed));
+    else this.#buffer = copyOutsidePool(bytes.subarray(consumed));
     this.#size = size;
   }
 }
