@@ -33,6 +33,11 @@ export function rejectOption(message: string): never {
   rejectRequest('BAD_REQUEST', message);
 }
 
+export interface FlagOrigins {
+  /** For each flag that is not from the command line: its environment variable, or its file and line. */
+  readonly origins?: ReadonlyMap<string, string>;
+}
+
 interface ListenConfig {
   readonly id: string;
   readonly listen: Address;
@@ -44,11 +49,11 @@ interface ListenConfig {
  * if the node is exposed to other machines without peer authentication.
  */
 export function readSecurity(
-  { flags }: Invocation<typeof SECURITY_FLAGS>,
+  { flags, origins }: Invocation<typeof SECURITY_FLAGS> & FlagOrigins,
   { id, listen, hasPeers }: ListenConfig,
 ): Security {
   const isInsecure = flags.insecure === true;
-  const tls = readTls(flags);
+  const tls = readTls(flags, origins);
   const secretFile = flags['secret-file'];
   if (secretFile !== undefined && !hasPeers)
     rejectOption('--secret-file has no effect at this stage, which runs a single node: remove it');
@@ -63,7 +68,10 @@ export function readSecurity(
   });
 }
 
-function readTls(flags: FlagValues<typeof SECURITY_FLAGS>): TlsOptions | undefined {
+function readTls(
+  flags: FlagValues<typeof SECURITY_FLAGS>,
+  origins: FlagOrigins['origins'],
+): TlsOptions | undefined {
   const names = ['tls-cert', 'tls-key', 'tls-ca'] as const;
   const [cert, key, ca] = names.map(name => flags[name]);
   const dependentFlags = (['tls-client-auth', 'tls-optional'] as const).filter(name => flags[name]);
@@ -71,8 +79,11 @@ function readTls(flags: FlagValues<typeof SECURITY_FLAGS>): TlsOptions | undefin
     return undefined;
   if (cert === undefined || key === undefined || ca === undefined) {
     const missing = names.filter(name => flags[name] === undefined).map(name => `--${name}`);
+    // A shell that is set up for a client has RAFTLINE_TLS_CA.
+    const settings = [...names, ...dependentFlags].flatMap(name => (flags[name] && origins?.get(name)) || []);
+    const hint = settings.length > 0 ? `; for a node without TLS, unset ${settings.join(' and ')}` : '';
     rejectOption(
-      `${missing.join(' and ')} missing: TLS requires all three options; raftline certs creates the files`,
+      `${missing.join(' and ')} missing: TLS requires all three options; raftline certs creates the files${hint}`,
     );
   }
   return {

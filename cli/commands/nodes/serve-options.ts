@@ -40,7 +40,7 @@ import { OPS } from '../../../src/wire/ops.ts';
 import type { SentRequest } from '../../../src/wire/request-fields.ts';
 import { type Flags, type Invocation, namesOf } from '../../program/command-spec.ts';
 import { LOG_FORMATS, type LogFormat } from './node-log.ts';
-import { readSecurity, rejectOption, SECURITY_FLAGS } from './security-options.ts';
+import { type FlagOrigins, readSecurity, rejectOption, SECURITY_FLAGS } from './security-options.ts';
 
 const { tick, heartbeatTicks, electionTicks } = DEFAULT_TIMING;
 
@@ -266,7 +266,7 @@ export const SERVE_FLAGS = {
   },
 } satisfies Flags;
 
-export type ServeInvocation = Invocation<typeof SERVE_FLAGS>;
+export type ServeInvocation = Invocation<typeof SERVE_FLAGS> & FlagOrigins;
 
 export function readLogFormat({ flags }: ServeInvocation): LogFormat {
   const name = flags['log-format'] ?? 'text';

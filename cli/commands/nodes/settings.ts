@@ -46,6 +46,7 @@ export function withSettings(
   const sources = [fromEnvironment, ...(path === undefined ? [] : [readFileSettings(command, path)])];
   const flags: Record<string, FlagValue | undefined> = { ...invocation.flags };
   const notices: string[] = [];
+  const origins = new Map<string, string>();
   for (const source of sources) {
     const hasBootstrapFlag = BOOTSTRAP_FLAGS.some(name => flags[name] !== undefined);
     for (const [flag, setting] of source) {
@@ -56,6 +57,7 @@ export function withSettings(
         continue;
       }
       flags[flag] = parseSetting(command, flag, setting);
+      origins.set(flag, setting.name);
       if (flag !== 'data' || !usesLegacyDataPath(setting)) continue;
       const { value, raw, name } = setting;
       flags.data = raw;
@@ -64,7 +66,7 @@ export function withSettings(
       );
     }
   }
-  return { ...invocation, flags, notices };
+  return { ...invocation, flags, notices, origins };
 }
 
 /**

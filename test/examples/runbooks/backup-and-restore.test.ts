@@ -70,7 +70,8 @@ long.describe(
 
       await Runbook.follow([GUIDE, 'Update a backup'], async steps => {
         const spare = site.machine(4);
-        await spare.run(steps.next());
+        spare.env.RAFTLINE_TLS_CA = 'ca.crt';
+        for (let step = 0; step < 2; step++) await spare.run(steps.next());
         await spare.start(steps.next());
         spare.env.RAFTLINE_TLS_CA = 'ca.crt';
         for (let step = 0; step < 4; step++) await spare.run(steps.next());

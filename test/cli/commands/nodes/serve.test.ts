@@ -12,7 +12,7 @@ import { STAGES } from '../../../../server/stages/stages.ts';
 import { freePorts } from '../../../../tools/shared/free-ports.ts';
 import { eventually } from '../../../shared/cluster.ts';
 import { long, slow } from '../../../shared/long.ts';
-import { Program } from '../../../shared/program.ts';
+import { Program, runInProcess } from '../../../shared/program.ts';
 
 /** Kills the process group that a child leads, if it still exists. */
 function killProcessGroup({ pid = 0 }: ChildProcess): void {
@@ -283,6 +283,13 @@ describe('raftline serve', () => {
       /--peer-proxy: .*is not http:\/\/ID@host:port/,
     ],
   ];
+  it('serve names the variable that has asked for TLS', async () => {
+    const errorOf = async (flags: string[], env: Record<string, string>) =>
+      (await runInProcess(['serve', '--stage', '0', ...flags], env)).err;
+    expect(await errorOf([], { RAFTLINE_TLS_CA: 'ca.crt' })).to.include('without TLS, unset RAFTLINE_TLS_CA');
+    expect(await errorOf(['--tls-ca', 'ca.crt'], {})).to.match(/creates the files\n$/);
+  });
+
   for (const [index, [title, flags, message]] of invalidCases.entries()) {
     long.unless(index === 0)(`serve rejects ${title} with exit status 2`, async () => {
       const node = serve(...flags);
