@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import type { Server, Socket } from 'node:net';
 import { TransientMap } from '../../src/collections/transient-map.ts';
 import type { Clock, Timer } from '../../src/ports/clock.ts';
@@ -158,6 +159,9 @@ export abstract class Frontend {
   }
 
   protected abstract acceptLines(connection: ClientConnection): ConnectionHandler;
+
+  /** Tells this run of the node from every other. */
+  readonly incarnation = randomBytes(8).toString('hex');
 
   /** Seconds since the process started, which is when the monotonic clock was at 0. */
   get uptime(): number {

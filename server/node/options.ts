@@ -85,7 +85,7 @@ export interface RunningNode extends ListenAddresses {
   onMemberState?(listener: (state: MemberState) => void): void;
   /** From stage 2 on. */
   readonly inspector?: NodeInspector;
-  /** For the simulator's checks. The stages without a log do not set it. */
+  /** The stages without a log do not set it. */
   readonly frontend?: Frontend;
   /** Drains the pending requests, and closes all connections and files. */
   close(): Promise<void>;

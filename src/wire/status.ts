@@ -41,6 +41,8 @@ export interface Status {
   readonly cluster: string | null;
   /** From stage 4: the id of the node's data directory. */
   readonly instance?: string;
+  /** Changes at each start of the node, so it also tells a node from one that runs on a copy of its data directory. */
+  readonly incarnation?: string;
   /** From stage 4: distinguishes the cluster from others that were bootstrapped from the same node list. */
   readonly origin?: string;
   /** The origins of the clusters that this one was restored or recovered from, oldest first. Missing if there are none. */

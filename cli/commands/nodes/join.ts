@@ -41,6 +41,8 @@ export interface JoinOptions {
   readonly seeds: string | readonly string[];
   /** The cluster id stored in the data directory, if this node is or was a member. */
   readonly cluster?: string | null | undefined;
+  /** From this node's `status`. With `cluster`, it shows whether the member at a former address is this very node. */
+  readonly incarnation?: string | undefined;
   /** Whether the node should be promoted to a voter. Otherwise it stays a learner. */
   readonly wantsVote: boolean;
   /** Logs progress. The message is prefixed with the node's name. */
@@ -285,6 +287,7 @@ class JoinProcedure {
     if (this.#pendingStep?.isDone(ownMember) === true) this.#completeStep();
     if (ownMember === undefined) await assertNotRemoved(status, this.#send, this.#options);
     if (ownMember?.address !== address) {
+      if (ownMember !== undefined) await assertVacated(ownMember.address, this.#options);
       const message =
         ownMember === undefined ? 'is a learner now, and is catching up' : `has the address ${address} now`;
       this.#pendingStep = { message, isDone: current => current?.address === address };
@@ -327,6 +330,23 @@ async function assertNotWipedMember(responder: StatusReply, options: JoinOptions
   if (isReplacement || !ownStatus.members.some(({ id }) => id === responder.node)) return;
   const message = `${responder.node} at ${responder.address} belongs to a second cluster, and may have lost its disk`;
   throw new RaftlineError(failure('CLUSTER_MISMATCH', message, { retry: true }));
+}
+
+/**
+ * Throws if the member still answers at its former address, so that this node runs on a copy of its data directory.
+ * That is permanent: a copy that kept trying would disturb the member's connections, and replace it at its next restart.
+ * A node with an empty directory needs no check, since the leader rejects it.
+ */
+async function assertVacated(formerAddress: string, options: JoinOptions): Promise<void> {
+  const { self, cluster, incarnation } = options;
+  if (cluster == null) return;
+  const occupant = await statusAt(formerAddress, options);
+  if (occupant?.node !== self.id || occupant.cluster !== cluster) return;
+  // Both addresses may lead to this node.
+  if (occupant.incarnation === incarnation) return;
+  const problem = `${self.id} still runs at ${formerAddress}, so this data directory is a copy`;
+  const advice = `to add a node, give it an empty directory and an --id of its own; to move ${self.id}, stop it before you copy its directory`;
+  throw new RaftlineError(failure('CLUSTER_MISMATCH', `${problem}: ${advice}`));
 }
 
 async function assertNotRemoved(status: StatusReply, send: SendRequest, options: JoinOptions): Promise<void> {

@@ -359,7 +359,7 @@ export function readOptions(invocation: ServeInvocation, stage: Stage): NodeOpti
 
 /** Makes a running node a member of a cluster. */
 export type ClusterBootstrap = (
-  self: NodeAddress,
+  self: NodeAddress & { readonly incarnation: string | undefined },
   log: (text: string) => void,
   signal: AbortSignal,
 ) => Promise<void>;
@@ -393,7 +393,8 @@ export async function readClusterBootstrap(
     return async (node, log, signal) => {
       const self = await advertisedAddress(advertised, { self: node, seeds, log, signal });
       const cluster = new DataDirectory(REAL_FILE_SYSTEM, data).readIdentity()?.cluster;
-      await joinCluster({ self, seeds, cluster, wantsVote: true, log, signal, security, proxy });
+      const { incarnation } = node;
+      await joinCluster({ self, seeds, cluster, incarnation, wantsVote: true, log, signal, security, proxy });
     };
   }
   if (size === undefined) rejectOption('missing option --size: give the number of initial voters');

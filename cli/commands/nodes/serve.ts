@@ -286,7 +286,12 @@ export async function manageMembership(
     );
   });
   // A fenced data directory belongs to another cluster, so the node must not join or bootstrap one.
-  if (previousState !== 'fenced') await bootstrap?.({ id, address: node.address }, logJoining, signal);
+  if (previousState === 'fenced') return;
+  await bootstrap?.(
+    { id, address: node.address, incarnation: node.frontend?.incarnation },
+    logJoining,
+    signal,
+  );
 }
 
 /**

@@ -9,7 +9,7 @@ import { type AllFields, EMPTY_LOG, type Status } from '../../../src/wire/status
 import { VERSION } from '../../../src/wire/version.ts';
 
 /** The `status` fields that the node's server supplies. */
-type ServerStatus = Pick<Status, 'connections' | 'uptime' | 'notices'>;
+type ServerStatus = Pick<Status, 'connections' | 'uptime' | 'incarnation' | 'notices'>;
 
 /** All other fields of `status`, in the order of the reply. */
 export type NodeStatus = { readonly rev: number; readonly notices: readonly Notice[] } & AllFields<
@@ -88,8 +88,8 @@ export function handleNodeRequest(request: Request, status: NodeStatus, server: 
     case 'ping':
       return pong(rev);
     case 'status': {
-      const { connections, uptime } = server;
-      const header = { ok: true, rev, node, address, version: VERSION } as const;
+      const { connections, uptime, incarnation } = server;
+      const header = { ok: true, rev, node, address, version: VERSION, incarnation } as const;
       const notices = [...details.notices, ...(server.notices ?? [])];
       const problems = { notices: notices.length > 0 ? notices : undefined, notice: formatNotices(notices) };
       return { ...header, ...details, ...problems, keys, bytes, connections, watches, uptime, members };

@@ -57,8 +57,8 @@ export class ServedCluster extends TestCluster {
     running?.onMemberState?.(state => {
       if (state === 'released' && others.length > 0) run(rejoinCluster({ ...common, seeds: others }));
     });
-    const { cluster } = await this.status(id);
-    if (seeds) run(joinCluster({ ...common, cluster, seeds }));
+    const { cluster, incarnation } = await this.status(id);
+    if (seeds) run(joinCluster({ ...common, cluster, incarnation, seeds }));
     if (discovery !== undefined)
       run(
         formCluster({

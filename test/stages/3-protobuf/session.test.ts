@@ -142,6 +142,7 @@ const VOLATILE_FIELDS = [
   'hash',
   'left',
   'instance',
+  'incarnation',
   'origin',
   'connections',
 ];

@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -117,6 +117,31 @@ describe('raftline serve in a cluster that changes', function () {
     expect(await raftline('get', '/a', '--address', addressAt(1))).to.equal('1\n');
     restarted.child.stdin?.end();
     expect((await restarted.exit).status).to.equal(0);
+  });
+
+  long.it('serve --join exits on a copy of the data directory of a member that still runs', async () => {
+    await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
+    await (await serve('n2', 1, '--join', addressAt(0))).waitForOutput(/is a voter now/);
+    cpSync(join(data, 'n2'), join(data, 'copy'), { recursive: true });
+    const copyFlags = ['--listen', addressAt(2), '--data', join(data, 'copy'), '--join', addressAt(0)];
+    const copy = new Program(['serve', '--id', 'n2', ...copyFlags, ...PINNED_LEADER]);
+    programs.push(copy);
+    expect((await copy.exit).status).to.equal(2);
+    expect(copy.errors).to.include(`n2 still runs at ${addressAt(1)}`);
+    await raftline('set', '/a', '1', '--address', addressAt(1));
+    expect(await raftline('members', '--address', addressAt(0))).to.include(`n2\t${addressAt(1)}`);
+  });
+
+  long.it('serve --join moves a member whose former address is vacant, or leads to itself', async () => {
+    await serve('n1', 0, '--nodes', `n1=${addressAt(0)}`);
+    let node = await serve('n2', 1, '--join', addressAt(0));
+    await node.waitForOutput(/is a voter now/);
+    const alias = addressAt(2).replace('127.0.0.1', 'localhost');
+    for (const address of [addressAt(2), alias]) {
+      await node.end();
+      node = await serve('n2', 2, '--join', addressAt(0), '--advertise', address);
+      await node.waitForOutput(new RegExp(`has the address ${RegExp.escape(address)} now`));
+    }
   });
 
   long.it('serve --join contacts the members through --peer-proxy, even when it has to log in', async () => {
