@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-import module from 'node:module';
+import { enablePrivateCompileCache } from './compile-cache.ts';
 import type { KeyCommandName } from './keys.ts';
 
 // An older Node.js would fail with a syntax error in the next bundle.
@@ -9,8 +9,7 @@ if (Number.parseInt(node, 10) < 26) {
   process.exit(2);
 }
 
-// This caches the compiled code only of modules that are loaded later. Deno lacks the function.
-module.enableCompileCache?.();
+enablePrivateCompileCache();
 
 // The kernel discards unhandled signals to PID 1. Emulate the default action until a command installs its own handler,
 // so that a container stops promptly.

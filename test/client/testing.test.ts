@@ -44,8 +44,8 @@ describe('startStore: a store for application tests', function () {
 
   collectProcessWarnings(/^ExperimentalWarning: The MockTimers API/);
 
-  /** Node.js keeps one cache of compiled code for all programs. */
-  const filesOfStores = () => readdirSync(directory).filter(name => name !== 'node-compile-cache');
+  /** All of a user's processes share one cache of compiled code. */
+  const filesOfStores = () => readdirSync(directory).filter(name => !name.includes('-compile-cache'));
 
   async function start(): Promise<TestStore> {
     const store = await startStore();

@@ -1,0 +1,65 @@
+import { chmodSync, chownSync, mkdirSync, readdirSync, rmSync, statSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect } from 'chai';
+import { long } from '../../shared/long.ts';
+import { raftline } from '../../shared/program.ts';
+import { makeScratchDirectory } from '../../shared/scratch.ts';
+import { skip } from '../../shared/skip.ts';
+
+const OTHER_USER = 12_345;
+
+long.describe('the cache of compiled code', () => {
+  let temporary: string;
+  let cache: string;
+
+  beforeEach(() => {
+    temporary = makeScratchDirectory();
+    cache = join(temporary, `raftline-compile-cache-${process.getuid?.()}`);
+  });
+  afterEach(() => rmSync(temporary, { recursive: true }));
+
+  /** Runs a command, and returns the files in the temporary directory. */
+  async function cachedFiles(): Promise<string[]> {
+    expect(await raftline(['get', '--help'], { env: { TMPDIR: temporary } })).to.include({
+      status: 0,
+      err: '',
+    });
+    const entries = readdirSync(temporary, { recursive: true, withFileTypes: true });
+    return entries.filter(entry => entry.isFile()).map(({ parentPath, name }) => join(parentPath, name));
+  }
+
+  it('is a private directory, also in a shared one such as /tmp', async () => {
+    chmodSync(temporary, 0o1777);
+    const files = await cachedFiles();
+    expect(files).not.to.deep.equal([]);
+    expect(files.filter(file => !file.startsWith(cache))).to.deep.equal([]);
+    expect(statSync(cache).mode & 0o777).to.equal(0o700);
+  });
+
+  const hazards: Record<string, (test: Mocha.Context) => void> = {
+    'others may write to it': () => {
+      mkdirSync(cache);
+      chmodSync(cache, 0o1777);
+    },
+    'others may replace it': () => chmodSync(temporary, 0o777),
+    'it is a link': () => {
+      mkdirSync(join(temporary, 'target'), 0o700);
+      symlinkSync('target', cache);
+    },
+    'it belongs to another user': test => {
+      mkdirSync(cache, 0o700);
+      giveAway(test, cache);
+    },
+    'its parent belongs to another user': test => giveAway(test, temporary),
+  };
+  for (const [hazard, prepare] of Object.entries(hazards))
+    it(`is not used if ${hazard}`, async function () {
+      prepare(this);
+      expect(await cachedFiles()).to.deep.equal([]);
+    });
+});
+
+function giveAway(test: Mocha.Context, path: string): void {
+  if (process.getuid?.() !== 0) skip(test, 'needs root');
+  chownSync(path, OTHER_USER, OTHER_USER);
+}
