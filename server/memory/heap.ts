@@ -58,7 +58,10 @@ function measureCapacity(): number | undefined {
   const script = `const { workerData } = require('node:worker_threads');
     workerData[0] = require('node:v8').getHeapStatistics().heap_size_limit / ${MEBIBYTE};
     Atomics.notify(workerData, 0);`;
-  // V8 reads this flag only when it creates a heap. The heap of this thread keeps its size.
+  // V8 reads these flags only when it creates a heap. The heap of this thread keeps its size.
+  // It aborts if the sizes of the heap and of both generations are set. That of the old space is then the one to keep.
+  if (/--max[-_]old[-_]space[-_]size/.test([process.env.NODE_OPTIONS, ...process.execArgv].join(' ')))
+    setFlagsFromString('--max-heap-size=0');
   setFlagsFromString('--max-semi-space-size=1');
   try {
     const worker = new Worker(script, { eval: true, workerData: megabytes, env: {}, execArgv: [] });

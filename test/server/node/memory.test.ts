@@ -31,6 +31,11 @@ describe('the memory limit for the data of a node', () => {
     expect(heapLimitWith('--max-old-space-size=300', '--max-semi-space-size=32')).to.equal(300);
   });
 
+  long.it('the limit equals --max-old-space-size also beside --max-heap-size', () => {
+    expect(heapLimitWith('--max-heap-size=400', '--max-old-space-size=300')).to.equal(300);
+    expect(heapLimitWith('--max-heap-size=400'), 'with --max-heap-size alone').to.be.within(300, 400);
+  });
+
   it('the limit is not overestimated if the process cannot start a thread to measure it', () => {
     const permission = process.allowedNodeEnvironmentFlags.has('--permission')
       ? '--permission'
