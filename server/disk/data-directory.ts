@@ -66,7 +66,7 @@ export interface DirectoryIdentity {
 /** What a founding member records about the bootstrap of its cluster. */
 export type Founding = Pick<DirectoryIdentity, 'peers' | 'absent' | 'soleFounder'>;
 
-/** The subdirectory of a data directory in which a restore stages its files. Removed when the restore completes. */
+/** The subdirectory of a data directory in which a restore stages `node.json`. Removed when the restore completes. */
 export const RESTORE_STAGING_DIR = 'restoring';
 
 /**

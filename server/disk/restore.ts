@@ -66,14 +66,16 @@ export async function restore({ backup, data, id, nodes, aboveRev }: RestoreOpti
     const { index, term } = loaded.head;
     const position = { index, term };
     const header = { ...position, configuration: initialConfiguration(nodes), base: position };
-    seedDirectory(staging, header, state);
+    // Only `node.json` is staged, since the log and the snapshots may be on other disks. While it is staged, no node
+    // starts, and the other files are known to come from this restore.
+    REAL_FILE_SYSTEM.makeDirectory(staging.path);
     staging.writeIdentity({ node: id, cluster, list: nodeListId, level: state.level });
-    chownRecursive(owner, firstMissing ?? staging.path);
-    // Move the files one by one, since the directory may be a mount point, which cannot be replaced.
-    for (const part of RESTORED_PATHS) {
-      REAL_FILE_SYSTEM.rename(staging[part], target[part]);
-      target.syncDirectory(target.path);
-    }
+    seedDirectory(target, header, state);
+    target.changeOwner(owner);
+    // `changeOwner` follows no link to another disk.
+    for (const path of [firstMissing ?? staging.path, ...filesOf(target)]) chownRecursive(owner, path);
+    REAL_FILE_SYSTEM.rename(staging.node, target.node);
+    target.syncDirectory(target.path);
     rmSync(staging.path, { recursive: true, maxRetries: 5 });
   } finally {
     lock.release();
@@ -83,10 +85,12 @@ export async function restore({ backup, data, id, nodes, aboveRev }: RestoreOpti
 
 function assertNoData(path: string, target: DataDirectory, staging: DataDirectory): void {
   if (!existsSync(path)) return;
-  const leftovers = hasUnusedRestore(target, staging)
-    ? RESTORED_PATHS.map(part => basename(target[part]))
-    : [];
-  if (readdirSync(path).every(name => IGNORED_NAMES.includes(name) || leftovers.includes(name))) return;
+  const subdirectories = subdirectoriesOf(target);
+  const allowedPaths = hasUnusedRestore(target, staging)
+    ? [target.node, target.vote, `${target.vote}.tmp`, ...subdirectories]
+    : subdirectories.filter(subdirectory => contentOf(subdirectory).length === 0);
+  const allowedNames = [...IGNORED_NAMES, ...allowedPaths.map(allowed => basename(allowed))];
+  if (readdirSync(path).every(name => allowedNames.includes(name))) return;
   throw new DataDirectoryError('unusable', `${path} is not empty: keep it, and choose a new directory`, path);
 }
 
@@ -107,16 +111,32 @@ function removeInterruptedRestore(target: DataDirectory, staging: DataDirectory)
     target.syncDirectory(target.path);
   }
   const options = { recursive: true, force: true, maxRetries: 5 };
-  for (const part of RESTORED_PATHS) rmSync(target[part], options);
-  target.syncDirectory(target.path);
+  for (const path of [target.vote, ...filesOf(target)]) rmSync(path, options);
+  for (const path of [...subdirectoriesOf(target), target.path]) target.syncDirectory(path);
   rmSync(staging.path, options);
 }
 
-/** Moved from the staging directory in this order. `node.json` comes last, because it lets a node start. */
-const RESTORED_PATHS = ['vote', 'log', 'snapshots', 'node'] as const;
+/** Those of `log` and `snapshots` that exist. They may be mount points or links, so a restore never removes them. */
+function subdirectoriesOf({ log, snapshots }: DataDirectory): string[] {
+  return [log, snapshots].filter(path => statSync(path, { throwIfNoEntry: false })?.isDirectory());
+}
 
-/** What a directory may contain and still count as empty: traces of an interrupted restore, and ext4's `lost+found`. */
-const IGNORED_NAMES = [RESTORE_STAGING_DIR, 'lock', 'lost+found'];
+/** The segments and snapshots. */
+function filesOf(directory: DataDirectory): string[] {
+  return subdirectoriesOf(directory).flatMap(contentOf);
+}
+
+function contentOf(subdirectory: string): string[] {
+  return readdirSync(subdirectory)
+    .filter(name => name !== LOST_AND_FOUND)
+    .map(name => join(subdirectory, name));
+}
+
+/** ext4 has this directory in the root of each file system. */
+const LOST_AND_FOUND = 'lost+found';
+
+/** What a data directory may contain and still count as empty. The first two are traces of an interrupted restore. */
+const IGNORED_NAMES = [RESTORE_STAGING_DIR, 'lock', LOST_AND_FOUND];
 
 /**
  * The nearest existing directory at or above `data`, whose owner the new data directory inherits, and the topmost

@@ -99,7 +99,7 @@ describe(
           expect(await restore(data), `step ${step}`).to.include({ status: 0, err: '' });
           expect(await openAsNode(data), `step ${step}`).to.equal(NEW_CLUSTER_OFFSET + 3);
         }
-        expect(step).to.be.above(8);
+        expect(step).to.be.above(7);
       },
     );
 

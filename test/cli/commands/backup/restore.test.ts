@@ -2,12 +2,14 @@ import { spawnSync } from 'node:child_process';
 import {
   chownSync,
   existsSync,
+  lstatSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -176,6 +178,50 @@ describe(
       } finally {
         if (isMounted) spawnSync('umount', [data]);
       }
+    });
+
+    describe('with a log and snapshots on disks of their own', () => {
+      const restoreInto = (data: string) =>
+        runInProcess(['restore', backup, '--data', data, '--nodes', 'n1=127.0.0.1:1']);
+      const inodesOf = (data: string) => ['log', 'snapshots'].map(name => lstatSync(join(data, name)).ino);
+
+      /** The log is like a mount point, and the snapshots are behind a link. */
+      function prepare(): string {
+        const data = mkdtempSync(join(directory, 'disks-'));
+        mkdirSync(join(data, 'log', 'lost+found'), { recursive: true });
+        symlinkSync(mkdtempSync(join(directory, 'disk-')), join(data, 'snapshots'));
+        return data;
+      }
+
+      slow.it('restore fills these directories, and keeps them also when it is repeated', async () => {
+        const data = prepare();
+        const inodes = inodesOf(data);
+        expect(await restoreInto(data)).to.include({ status: 0, err: '' });
+        mkdirSync(join(data, 'restoring')); // as if it had been interrupted in its last step
+        expect(await restoreInto(data)).to.include({ status: 0, err: '' });
+        expect(inodesOf(data)).to.deep.equal(inodes);
+        expect(readdirSync(join(data, 'log')))
+          .to.have.length(2)
+          .and.include('lost+found');
+        expect(readdirSync(join(data, 'snapshots'))).to.have.length(1);
+      });
+
+      for (const name of ['log', 'snapshots'])
+        it(`restore refuses a file in ${name}`, async () => {
+          const data = prepare();
+          writeFileSync(join(data, name, 'kept'), '');
+          expect((await restoreInto(data)).err).to.include('is not empty');
+          expect(readdirSync(join(data, name))).to.include('kept');
+        });
+
+      slow.it("as root, restore gives the files behind a link to the directory's owner", async function () {
+        if (process.getuid?.() !== 0) skip(this, 'needs root');
+        const data = prepare();
+        chownSync(data, 12_345, 12_345);
+        await restoreInto(data);
+        const [snapshot = ''] = readdirSync(join(data, 'snapshots'));
+        expect(statSync(join(data, 'snapshots', snapshot))).to.include({ uid: 12_345 });
+      });
     });
 
     it('restore fails without writing if a node locks or writes to the directory while the backup is read', async () => {
