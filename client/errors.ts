@@ -1,3 +1,4 @@
+import { PEER_MAY_BE_WEAK, STRENGTH_ADVICE } from '../src/files/certificate-validity.ts';
 import {
   CONCLUSIVE_CODES,
   type ErrorCode,
@@ -277,6 +278,11 @@ const UNTRUSTED_CA: SocketErrorText = [
   "pass the cluster's ca.crt with --tls-ca",
 ];
 
+const WEAK_CLIENT_CERTIFICATE: SocketErrorText = [
+  "did not get this client's certificate, whose CA is too weak for OpenSSL",
+  STRENGTH_ADVICE,
+];
+
 const SOCKET_ERRORS: Readonly<Record<string, SocketErrorText>> = {
   ECONNREFUSED: ['refused the connection'],
   ECONNRESET: ['reset the connection'],
@@ -291,6 +297,13 @@ const SOCKET_ERRORS: Readonly<Record<string, SocketErrorText>> = {
   DEPTH_ZERO_SELF_SIGNED_CERT: UNTRUSTED_CA,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED_CA,
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED_CA,
+  INVALID_PURPOSE: [
+    'presented a certificate that lacks the usage serverAuth, or whose CA does',
+    'issue it again with that usage',
+  ],
+  ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR: [PEER_MAY_BE_WEAK, 'see the log of that node'],
+  ERR_SSL_CA_KEY_TOO_SMALL: WEAK_CLIENT_CERTIFICATE,
+  ERR_SSL_CA_MD_TOO_WEAK: WEAK_CLIENT_CERTIFICATE,
   CERT_NOT_YET_VALID: ['presented a certificate that is not valid yet', 'check the clocks of both machines'],
   CERT_HAS_EXPIRED: [
     'presented a certificate that has expired, or whose CA has',

@@ -13,6 +13,7 @@ import type { Notice } from '../../src/wire/notice.ts';
 import { failed, type Outcome } from '../../src/wire/reply.ts';
 import type { Identity } from '../ports/requests.ts';
 import type { Frame } from '../ports/transport.ts';
+import { describeCallerCertificate } from './certificate-problems.ts';
 import { CredentialFiles } from './credential-files.ts';
 import { parseSecretFile } from './secret-file.ts';
 import { certifiedNamesOf, Tls, type TlsOptions } from './tls.ts';
@@ -274,9 +275,10 @@ export class PeerAuthenticator implements PeerAcceptor {
     if (connection.socket !== undefined && 'encrypted' in connection.socket) {
       const { nodes = [] } = certifiedNamesOf(connection.socket) ?? {};
       if (nodes.includes(String(handshake.from))) return this.#admit(handshake, connection);
-      return unauthenticated(
-        `the certificate of ${caller} names ${nodes.join(', ') || 'no node of this cluster'}: give ${caller} its own`,
-      );
+      const problem =
+        describeCallerCertificate(connection.socket) ??
+        `names ${nodes.join(', ') || 'no node of this cluster'}: give ${caller} its own`;
+      return unauthenticated(`the certificate of ${caller} ${problem}`);
     }
     if (isEncrypted)
       return unauthenticated(`${id} accepts other nodes over TLS only: start ${caller} with certificates`);

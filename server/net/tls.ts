@@ -22,6 +22,7 @@ import { type Failure, failure } from '../../src/wire/errors.ts';
 import { CERTIFICATE_WARNING_DAYS } from '../../src/wire/limits.ts';
 import { type Notice, notice } from '../../src/wire/notice.ts';
 import { logger } from '../ports/events.ts';
+import { describeCallerCertificate, describeOwnWeakness } from './certificate-problems.ts';
 import { CredentialFiles } from './credential-files.ts';
 
 /** The files are in PEM format. */
@@ -77,6 +78,8 @@ export class Tls {
   #chain: readonly X509Certificate[] = [];
   /** The certificates in the CA file. */
   #authorities: readonly X509Certificate[] = [];
+  /** Set once OpenSSL has refused to send the chain that is in use. */
+  #weakness: string | undefined;
   /** Pending handshakes, by the addresses of both ends. */
   readonly #handshakes = new Map<string, (socket: TLSSocket) => void>();
 
@@ -101,6 +104,7 @@ export class Tls {
       .on('secureConnection', socket => this.#onSecureConnection(socket))
       .on('tlsClientError', (error, socket) => {
         log('%s: TLS handshake failed: %s', socket.remoteAddress, error.message);
+        this.#weakness ??= describeOwnWeakness(error);
         socket.destroy();
       });
   }
@@ -136,6 +140,7 @@ export class Tls {
     for (const server of Object.values(this.#servers)) server.setSecureContext(options);
     this.#pems = pems;
     this.#chain = chain;
+    this.#weakness = undefined;
     this.#authorities = authorities;
   }
 
@@ -177,6 +182,8 @@ export class Tls {
   /** The first problem with the certificates. */
   get notices(): readonly Notice[] {
     if (this.#files.notices.length > 0) return this.#files.notices;
+    if (this.#weakness !== undefined)
+      return [notice('certificate-invalid', `the TLS certificate of ${this.#id} ${this.#weakness}`)];
     for (const [index, x509] of this.#chain.entries()) {
       const label = index === 0 ? `the TLS certificate of ${this.#id}` : 'the CA certificate';
       const hint =
@@ -250,35 +257,6 @@ export function certifiedNamesOf(socket: Socket): CertifiedNames | undefined {
   return identity.nodes.length === 0 && identity.user === undefined ? undefined : identity;
 }
 
-/** TLS does not report whether the leaf or the CA certificate has expired. */
-const RENEWAL_HINT = 'renew the certificate with raftline certs, or rotate the CA (docs/guides/security.md)';
-
-function describeCertificateProblem(socket: Socket): string {
-  const tlsSocket = socket as TLSSocket;
-  if (Object.keys(tlsSocket.getPeerCertificate() ?? {}).length === 0)
-    return 'give one with --tls-cert and --tls-key';
-  switch (String(tlsSocket.authorizationError)) {
-    case 'CERT_HAS_EXPIRED':
-      return `the client certificate or its CA has expired; ${RENEWAL_HINT}`;
-    case 'CERT_NOT_YET_VALID':
-      return 'the client certificate is not valid yet; check the clocks of both machines';
-    default:
-      return 'the client certificate is from another CA, or is not valid for client authentication';
-  }
-}
-
-/** Why a peer is not trusted; undefined for a network error. */
-export function describeTrustError({ code = '', message }: NodeJS.ErrnoException): string | undefined {
-  if (/^E[A-Z]+$/.test(code)) return undefined;
-  if (code === 'ERR_SSL_WRONG_VERSION_NUMBER')
-    return 'it does not speak TLS: start it with certificates, or this node with --tls-optional until it has some';
-  if (code === 'CERT_HAS_EXPIRED') return `its certificate or its CA has expired: ${RENEWAL_HINT}`;
-  if (code === 'CERT_NOT_YET_VALID')
-    return 'its certificate is not valid yet: check the clocks of both machines';
-  if (/SELF_SIGNED|UNABLE_TO/.test(code)) return 'its certificate is not signed by the CA in --tls-ca';
-  return message;
-}
-
 /** The addresses of both ends, which identify a connection on this machine. */
 function connectionKeyOf({ remoteAddress, remotePort, localAddress, localPort }: Socket): string {
   return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;
@@ -286,8 +264,9 @@ function connectionKeyOf({ remoteAddress, remotePort, localAddress, localPort }:
 
 /** The error for a client that has no valid certificate. */
 export function clientCertificateFailure(socket: Socket): Failure {
+  const problem = describeCallerCertificate(socket) ?? 'names neither a user nor a node';
   return failure(
     'UNAUTHENTICATED',
-    `this node accepts only clients with a certificate of its cluster: ${describeCertificateProblem(socket)}`,
+    `this node accepts only clients with a certificate of its cluster: the client certificate ${problem}`,
   );
 }

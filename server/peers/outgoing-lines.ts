@@ -3,9 +3,9 @@ import split2 from 'split2';
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { Platform } from '../../src/ports/platform.ts';
 import { PEER_RECEIPT_TIMEOUT_MS } from '../../src/wire/limits.ts';
+import { describeTrustError } from '../net/certificate-problems.ts';
 import { WholeLineStream } from '../net/line-input.ts';
 import type { RawFields } from '../net/security.ts';
-import { describeTrustError } from '../net/tls.ts';
 import { breakCodeOf, connectToNode, type PendingConnection } from './dialling.ts';
 import { type EncodedFrame, encodeFrame } from './frames.ts';
 import {

@@ -5,9 +5,9 @@ import type { Platform } from '../../src/ports/platform.ts';
 import { type Failure, rejectRequest } from '../../src/wire/errors.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import type { Outcome } from '../../src/wire/reply.ts';
+import { describeTrustError } from '../net/certificate-problems.ts';
 import { WholeLineStream } from '../net/line-input.ts';
 import { HandshakeInitiator, NO_SECURITY, type Security } from '../net/security.ts';
-import { describeTrustError } from '../net/tls.ts';
 import { AddressRotation, connectToNode, type PendingConnection } from './dialling.ts';
 
 interface SecurityMode {

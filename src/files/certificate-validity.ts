@@ -48,3 +48,11 @@ export function certificateExpiry({ validTo }: X509Certificate): number {
 export function formatDay(time: number): string {
   return new Date(time).toISOString().slice(0, 10);
 }
+
+/** What OpenSSL's default security level requires of each certificate in a chain. */
+export const STRENGTH_ADVICE =
+  'an RSA key needs at least 2048 bits, and a signature a better hash than SHA-1';
+
+/** Describes the TLS alert `internal_error`, which is all that the other side learns of a weak chain. */
+export const PEER_MAY_BE_WEAK =
+  'aborted the TLS handshake, as it does if its certificate or its CA is too weak';

@@ -2,6 +2,8 @@ import 'reflect-metadata';
 import { webcrypto, X509Certificate } from 'node:crypto';
 import {
   BasicConstraintsExtension,
+  type ExtendedKeyUsage,
+  ExtendedKeyUsageExtension,
   SubjectAlternativeNameExtension,
   X509CertificateGenerator,
 } from '@peculiar/x509';
@@ -30,6 +32,7 @@ export async function issueCertificate(
     keys,
     isAuthority = false,
     nodes = [],
+    usages,
     from = -1,
     to = 30,
   }: {
@@ -38,6 +41,8 @@ export async function issueCertificate(
     readonly isAuthority?: boolean;
     /** The ids of nodes that the certificate names. */
     readonly nodes?: readonly string[];
+    /** Without them, the certificate is valid for every purpose. */
+    readonly usages?: ExtendedKeyUsage[];
     readonly from?: number;
     readonly to?: number;
   } = {},
@@ -45,16 +50,18 @@ export async function issueCertificate(
   const pair =
     keys ??
     ((await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify'])) as webcrypto.CryptoKeyPair);
+  const signingKey = (issuer?.keys ?? pair).privateKey;
   const certificate = await X509CertificateGenerator.create({
     subject: `CN=${name}`,
     issuer: issuer === undefined ? `CN=${name}` : issuer.parsed.subject,
     notBefore: new Date(Date.now() + from * DAY_MS),
     notAfter: new Date(Date.now() + to * DAY_MS),
-    signingAlgorithm: ALGORITHM,
-    signingKey: (issuer?.keys ?? pair).privateKey,
+    signingAlgorithm: { ...ALGORITHM, ...signingKey.algorithm },
+    signingKey,
     publicKey: pair.publicKey,
     extensions: [
       new BasicConstraintsExtension(isAuthority, undefined, true),
+      ...(usages ? [new ExtendedKeyUsageExtension(usages)] : []),
       new SubjectAlternativeNameExtension([
         { type: 'ip', value: '127.0.0.1' },
         ...nodes.map(id => ({ type: 'dns', value: nodeDnsName(id) }) as const),

@@ -181,7 +181,7 @@ slow.describe('TLS', () => {
     for (const [options, message] of [
       [{ issuer: authority, from: -9, to: -1 }, 'the client certificate or its CA has expired'],
       [{ issuer: authority, from: 1 }, 'the client certificate is not valid yet'],
-      [{}, 'the client certificate is from another CA'],
+      [{}, 'the client certificate is not signed by the CA in --tls-ca'],
     ] as const) {
       const { cert, key } = await issueCertificate('app', options);
       const [line = ''] = await (await connectSecurely(address, undefined, { cert, key })).readUntilClosed();
