@@ -1,4 +1,3 @@
-import { getHeapStatistics } from 'node:v8';
 import {
   Composer,
   type CST,
@@ -27,6 +26,7 @@ import {
 } from '../../config/document/tree.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { decodeBase64 } from './base64.ts';
+import { checkHeapLimit, surelyFitsInHeap } from './heap-limit.ts';
 import {
   type ConfigDocument,
   hasInvisibleEdge,
@@ -75,7 +75,7 @@ const HEAP_BYTES_PER_TOKEN = 300;
 const MAX_TOKENS_PER_CHARACTER = 3;
 
 export function parse(text: string, options?: ParseOptions): ConfigDocument[] {
-  checkHeapLimit(text);
+  checkTokenCount(text);
   const lines = new LineCounter();
   const documents = parseDocuments(text, lines);
   const builder = new TreeBuilder(text, lines, options?.onMember);
@@ -121,18 +121,12 @@ function withoutStackTraces<T>(run: () => T): T {
   }
 }
 
-/** Throws a clear error if parsing would exhaust the heap. Node's default heap fits any file within the size limit. */
-function checkHeapLimit(text: string): void {
-  // Require twice the estimate: V8 reserves part of the heap for the young generation, and the settings need memory
-  // too.
-  const maxBytes = getHeapStatistics().heap_size_limit / 2;
+function checkTokenCount(text: string): void {
   // Counting the tokens takes a quarter of the time of parsing.
-  if (text.length * MAX_TOKENS_PER_CHARACTER * HEAP_BYTES_PER_TOKEN <= maxBytes) return;
+  if (surelyFitsInHeap(text.length * MAX_TOKENS_PER_CHARACTER * HEAP_BYTES_PER_TOKEN)) return;
   let bytes = 0;
   for (const _ of new Lexer().lex(text)) bytes += HEAP_BYTES_PER_TOKEN;
-  if (bytes <= maxBytes) return;
-  const option = `NODE_OPTIONS=--max-old-space-size=${Math.ceil((2 * bytes) / 2 ** 20)}`;
-  throw new SettingsError(`it has too many values for the heap limit; set ${option}, or convert it to JSON`);
+  checkHeapLimit(bytes);
 }
 
 function describeProblem({ code, message, pos }: YAMLError, lines: LineCounter): string {

@@ -3,9 +3,10 @@
 import { isSecretKey, isToken } from '../../client/tooling/apply/tokens.ts';
 import { KEPT_VALUE } from '../../config/document/sensitive.ts';
 import { type ConfigNode, isBlank, Literal } from '../../config/document/tree.ts';
+import { isOutline } from '../../config/engine/read.ts';
 import { isSwitch } from '../../config/engine/secrets.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
-import { key as keyField, value as valueField } from '../../src/wire/fields.ts';
+import { type Field, key as keyField, value as valueField } from '../../src/wire/fields.ts';
 import { quoteForShell } from '../../src/wire/shell.ts';
 import { writingRulesOf } from '../review/schemas.ts';
 import type { Layer } from './manifest.ts';
@@ -97,12 +98,22 @@ function toLayerFile(layer: Layer, source: SourceFile, problems: Problems): Laye
 function whyNotStorable(key: string, value: string): string | undefined {
   if (value === KEPT_VALUE)
     return `${key} has the mask that export prints; replace it with its value or a token`;
+  const keyFailure = failureOf(keyField, key, 'key');
+  if (keyFailure !== undefined) return keyFailure.message;
+  const failure = failureOf(valueField, value, 'value');
+  if (failure?.code !== 'TOO_LARGE') return failure && `${key}: ${failure.message}`;
+  const limit = `the limit of ${failure.failure.limit} bytes`;
+  return isOutline(key, value)
+    ? `${key.slice(0, key.lastIndexOf('/') + 1)} has too many members: their names and types exceed ${limit} for one object; nest them, or split the file into layers`
+    : `${key} exceeds ${limit} for one value; split it`;
+}
+
+function failureOf(field: Field<string>, text: string, name: string): RaftlineError | undefined {
   try {
-    keyField.check(key, 'key', Number.POSITIVE_INFINITY);
-    valueField.check(value, 'value', Number.POSITIVE_INFINITY);
+    field.check(text, name, Number.POSITIVE_INFINITY);
     return undefined;
   } catch (error) {
-    if (error instanceof RaftlineError) return error.message;
+    if (error instanceof RaftlineError) return error;
     throw error;
   }
 }

@@ -62,7 +62,7 @@ export function describeFault({ prefix, recipients, encrypt }: Layer, { key, cod
     case 'placeholder':
       return `${noToken}, and only stands for a secret; replace it with ${token}, or narrow the pattern ${pattern} to keep it`;
     case 'number':
-      return `${noToken}, which would turn it into a string; put it in quotes if it is a secret, or else narrow the pattern ${pattern}`;
+      return `${noToken} or a string; if this number is a secret, put it in quotes so that it can be encrypted, or else narrow the pattern ${pattern}`;
     case 'composite':
       return `${noToken} or a string of its own; narrow the pattern ${pattern} if it is no secret, or else replace it with ${token}`;
     case 'blank':

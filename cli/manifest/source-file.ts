@@ -6,6 +6,7 @@ import { readSmallFile } from '../../src/files/small-file.ts';
 import { describeSystemError, isSystemError } from '../../src/files/system-errors.ts';
 import { decodeTextFile, encodingOf } from '../../src/files/text-file.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
+import { checkHeapLimit, surelyFitsInHeap } from '../formats/heap-limit.ts';
 import {
   MAX_SETTINGS_CHARS,
   parseDocuments,
@@ -16,6 +17,9 @@ import {
   settingFormatsOf,
 } from '../formats/settings.ts';
 import { type Parent, Positions, SettingsError, type Span } from '../formats/tree.ts';
+
+/** For its position, its path and the checks of `apply`. Measured on lists of numbers and of empty objects. */
+const HEAP_BYTES_PER_MEMBER = 1_000;
 
 /** How a file is read. */
 interface SourceOptions {
@@ -71,6 +75,7 @@ export async function parseSourceFile(
   const text = latin1 ?? decodeTextFile(bytes, path);
   if (text.length > MAX_SETTINGS_CHARS)
     throw new SettingsError(`it exceeds the limit of ${MAX_SETTINGS_CHARS} characters; split it into layers`);
+  await checkMemberCount(text, format, profiles);
   const positions = new Positions();
   const [first, second] = await parseDocuments(text, format, {
     profiles,
@@ -91,6 +96,8 @@ export async function parseSourceFile(
     warn: message => warnings.push(message),
   });
   const root = (first?.root ?? new Map()) as ConfigMap;
+  // Aliases can make many members of few lines.
+  checkHeapLimit(countMembers(root) * HEAP_BYTES_PER_MEMBER);
   const members = new Map(membersBelow(root, '', positions));
   return {
     path,
@@ -106,6 +113,30 @@ export async function parseSourceFile(
     ambiguities,
     warnings,
   };
+}
+
+/** The positions of the members take more memory than the tree, so a large text is first parsed without them. */
+async function checkMemberCount(
+  text: string,
+  format: SettingFormat,
+  profiles: SourceOptions['profiles'],
+): Promise<void> {
+  // The shortest member is an item such as `1,`.
+  if (surelyFitsInHeap((text.length / 2) * HEAP_BYTES_PER_MEMBER)) return;
+  let count = 0;
+  await parseDocuments(text, format, {
+    profiles,
+    warn() {},
+    onMember() {
+      count += 1;
+    },
+  });
+  checkHeapLimit(count * HEAP_BYTES_PER_MEMBER);
+}
+
+function countMembers(node: ConfigNode): number {
+  if (!(node instanceof Map || Array.isArray(node))) return 0;
+  return node.values().reduce((count: number, child) => count + 1 + countMembers(child), 0);
 }
 
 /** Another text for a file, in its encoding and with its byte-order mark. */

@@ -9,6 +9,7 @@ import type { Run } from '../../../client/tooling/apply/environments.ts';
 import { BASE_PATH, type Texts } from '../../../client/tooling/apply/members.ts';
 import { type LayerPlan, stackOf } from '../../../client/tooling/apply/plan-layers.ts';
 import { unencryptedKeysOf } from '../../../client/tooling/apply/tokens.ts';
+import { isLargeValue } from '../../../src/wire/fields.ts';
 import type { LayerFile } from '../../manifest/layer-files.ts';
 import type { Layer } from '../../manifest/manifest.ts';
 import type { Problems } from '../../manifest/problems.ts';
@@ -28,10 +29,13 @@ export function checkSize(client: Client, plans: readonly SelectedPlan[], proble
       `apply: one revision can have ${MAX_LAYERS_PER_RUN} layers, but the changed layers and their bases are ${count}; name fewer prefixes in each run`,
     );
   if (fitInOneRevision(client, plans)) return;
-  for (const { layer, writes } of plans.filter(({ recordWrite }) => recordWrite !== undefined))
+  for (const { layer, writes, recordWrite } of plans.filter(({ recordWrite }) => recordWrite !== undefined))
     problems.add(
       'file' in layer ? layer.file : layer.prefix,
-      `with ${formatCount(writes.length, 'changed key')} here, the change exceeds the limit of about 1 MB for one revision; apply one PREFIX at a time, or change the file in several steps`,
+      // Every step would write the whole record.
+      isLargeValue(recordWrite?.after?.value ?? '')
+        ? `${layer.prefix} has too many members: at about 30 bytes each, its record exceeds the limit of about 1 MB for one revision; split the file into layers`
+        : `with ${formatCount(writes.length, 'changed key')} here, the change exceeds the limit of about 1 MB for one revision; apply one PREFIX at a time, or change the file in several steps`,
     );
 }
 
