@@ -580,8 +580,8 @@ export class Client implements StoreMethods {
    *     settings.pageSize;
    *
    * Several prefixes are layers, in which later ones override earlier ones. They are always read at one revision.
-   * Each must have a key, unless it is written `optional:PREFIX`. A layer of `raftline apply` is read over its bases,
-   * unless it is written `only:PREFIX`.
+   * Each must have a key, unless it is written `optional:PREFIX`. A layer of `raftline apply`, or a section of one,
+   * is read over its bases, unless it is written `only:PREFIX`.
    */
   settings<Values extends object>(
     prefix: string | readonly string[],

@@ -20,7 +20,7 @@ export function openCommandView(
   subject: string,
   invocation: Invocation<typeof VIEW_FLAGS & { watch: Flag & { type: 'boolean' } }>,
   client: Client,
-  reader: Pick<ViewOptions, 'layers' | 'findSecrets' | 'endsForRestart'>,
+  reader: Pick<ViewOptions, 'layers' | 'reader' | 'readsEnvironments' | 'findSecrets' | 'endsForRestart'>,
 ): View {
   const { flags } = invocation;
   const cacheFile = flags['cache-file'];

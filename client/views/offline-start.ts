@@ -3,6 +3,7 @@ import { type ClientContext, SlowStartWarning } from '../context/context.ts';
 import type { ClientError } from '../errors.ts';
 import { type CacheFile, hasTargets, type SavedView } from './cache-file.ts';
 import { type EntryLookup, lookupIn, traceLookups } from './entry-lookup.ts';
+import type { LayerFinder } from './layer-finder.ts';
 import { decryptSaved } from './view-decryption.ts';
 import type { ViewLayers } from './view-layers.ts';
 import type { ViewSecrets } from './view-secrets.ts';
@@ -13,6 +14,7 @@ interface StartParts {
   readonly file: CacheFile | undefined;
   readonly secrets: ViewSecrets | undefined;
   readonly layers: ViewLayers | undefined;
+  readonly finder: LayerFinder;
   /** Calls the reader of the view, whose lookups show which keys it needs. */
   read(entriesOf: EntryLookup): unknown;
   timesOut(): boolean;
@@ -42,9 +44,10 @@ export class OfflineStart {
 
   handleFailedAttempt(error: ClientError): void {
     if (this.#isOver) return;
-    const { file, secrets, layers, timesOut, onFailure } = this.#parts;
+    const { file, secrets, layers, finder, timesOut, onFailure } = this.#parts;
     // The cache file is for outages, and an exceeded quota or rate limit is not one.
     const saved = error.code === 'LIMIT_REACHED' ? undefined : file?.load();
+    if (saved !== undefined) finder.addSaved(saved);
     const start = () => {
       if (this.#isOver || (file && saved && this.#startFromFile(file, saved, error))) return;
       if (this.#context.failFast || timesOut()) onFailure(error);

@@ -108,7 +108,7 @@ export function settings<Values extends object>(
       some.map(({ prefix, entries }) => ({
         prefix,
         entries,
-        isSecret: (key: string) => view.isDecrypted(prefix, key),
+        isSecret: (key: string) => view.isDecrypted(key),
       })),
       READERS.settings,
     );
@@ -168,7 +168,7 @@ export function settings<Values extends object>(
       named.prefixes.includes(prefix) && !named.required.includes(prefix);
     return layers.flatMap(layer => {
       // A layer with a base may override nothing, like a canary between experiments.
-      if (isOptional(layer.prefix) || hasBase(layer)) return [];
+      if (isOptional(layer.prefix) || hasBase(layer) || view.isOverSection(layer.prefix)) return [];
       const affected = readersOf(removedKeys, [layer]);
       return names.some(name => affected.has(name)) && !hasLastingKey(layer.entries.values())
         ? layer.prefix
@@ -176,20 +176,21 @@ export function settings<Values extends object>(
     });
   }
 
-  /** A base may have come or gone. Its key has changed then, which affects every setting. */
-  function updateLayers(): void {
-    if (layers === view.layers) return;
+  /** A base may have come or gone, or a section was cut anew. Returns true in that case, which affects every setting. */
+  function updateLayers(): boolean {
+    if (layers === view.layers) return false;
     const before = layers.map(({ prefix }) => prefix);
     layers = view.layers;
     const after = layers.map(({ prefix }) => prefix);
     for (const reader of readers.values())
       reader.renumberLayers(index => after.indexOf(before[index] as string));
+    return true;
   }
 
   /** These are not among the invalid keys of the cache file, since the view saves no revision that has them. */
   const undecryptedProblems = () =>
     view.unreadableSecrets.flatMap(({ key, path, error }) =>
-      Array.from(readersAt([path]).values(), reader =>
+      Array.from((path === '' ? readers : readersAt([path])).values(), reader =>
         reader.problemAt({ layer: layers.length - 1, key, path }, error.message),
       ),
     );
@@ -197,10 +198,10 @@ export function settings<Values extends object>(
     const changedKeys = new Set(changes.map(({ key }) => key));
     const changed: { name: string; value: unknown; before: unknown }[] = [];
     const problems: SettingProblem[] = [];
-    updateLayers();
+    const hasNewLayers = updateLayers();
     const reading = readLayers(layers);
     const findings: Finding[] = [];
-    const affected = new Map(readersOf([...changedKeys], layers));
+    const affected = new Map(hasNewLayers ? readers : readersOf([...changedKeys], layers));
     // A key that has never existed is in no change.
     for (const [name, reader] of faultyReaders) if (reader.isMissing) affected.set(name, reader);
     for (const [name, reader] of affected) {

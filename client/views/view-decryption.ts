@@ -4,8 +4,8 @@ import type { SavedView } from './cache-file.ts';
 import { lookupIn } from './entry-lookup.ts';
 import type { Feed } from './view-feed.ts';
 import type { ViewLayers } from './view-layers.ts';
-import type { SecretFinder, ViewSecrets } from './view-secrets.ts';
-import { idOfTarget, pathIn } from './watch.ts';
+import { type SecretFinder, usedSecrets, type ViewSecrets } from './view-secrets.ts';
+import { idOfTarget } from './watch.ts';
 
 /** How often a reader of layers reads its identity files while it cannot decrypt a secret. */
 const IDENTITY_RELOAD_INTERVAL_MS = 2_000;
@@ -17,6 +17,8 @@ interface DecryptionParts {
   readonly clock: Clock;
   readonly stopped: AbortSignal;
   readonly findSecrets: SecretFinder | undefined;
+  /** Whether the reader may use only a part of this feed, and so checks the secrets that it uses itself. */
+  isReadInPart(feed: Feed): boolean;
   /** The view should advance, and call `start` again. */
   onProgress(): void;
   onFailure(error: Error): void;
@@ -55,7 +57,7 @@ export class ViewDecryption {
     const keys = [...feeds.values()].flatMap(({ decryptedKeys }) => [...decryptedKeys]);
     if (keys.length === 0 || findSecrets === undefined || layers === undefined) return keys;
     const stored = layers.findIn(target => feeds.get(idOfTarget(target))?.storedEntries);
-    const usedKeys = new Set(Array.from(findSecrets(stored, keys), ({ key }) => key));
+    const usedKeys = new Set(usedSecrets(findSecrets, stored, keys).map(({ key }) => key));
     return keys.filter(key => usedKeys.has(key));
   }
 
@@ -103,7 +105,7 @@ export class ViewDecryption {
       layers.findIn(target => this.#parts.feeds.get(idOfTarget(target))?.nextEntries);
     return Array.from(this.#secrets.findFailures([...owners.keys()], storedLayers), ([entry, error]) => ({
       key: entry.key,
-      path: pathIn((owners.get(entry) as Feed).target, entry.key),
+      path: layers.pathOf(entry.key),
       error,
     }));
   }
@@ -111,6 +113,7 @@ export class ViewDecryption {
   /** A value that cannot be decrypted is an error at the start. Later, one bad value must not stop all updates. */
   #discardUnreadable(): void {
     for (const [entry, feed] of this.#unreadableEntries) {
+      if (this.#parts.isReadInPart(feed)) continue;
       const error = this.#secrets.errorOf(entry) as Error;
       if (!feed.isLoaded) {
         this.#parts.onFailure(error);

@@ -1,3 +1,4 @@
+import { hasOutlineName } from '../../config/document/listing.ts';
 import { sleep } from '../../src/ports/clock.ts';
 import { inBackground } from '../connection/background.ts';
 import type { ClientContext } from '../context/context.ts';
@@ -42,7 +43,7 @@ export interface FeedOwner {
   outlastsDenial(feed: Feed, denial: ClientError): boolean;
   /** An attempt has failed. The feed retries until it is stopped. */
   onRetry(error: ClientError): void;
-  onFailure(error: Error): void;
+  onFailure(feed: Feed, error: Error): void;
 }
 
 /**
@@ -72,6 +73,11 @@ export class Feed {
   refusal: ClientError | undefined;
   /** Why the feed may not read its target at present. It keeps trying. */
   denial: ClientError | undefined;
+  /**
+   * Set by a staged change that `apply` may have made while it gave the layer around this feed its first base: the
+   * removal of a key without a lease, or a new outline. The view resets it.
+   */
+  mayHaveNewBase = false;
   readonly #context: ClientContext;
   readonly #owner: FeedOwner;
   readonly #secrets: ViewSecrets | undefined;
@@ -131,7 +137,7 @@ export class Feed {
     const { signal } = this.#stopController;
     inBackground(() =>
       this.#follow(delayMs, signal).catch(error => {
-        if (!signal.aborted) this.#owner.onFailure(error);
+        if (!signal.aborted) this.#owner.onFailure(this, error);
       }),
     );
   }
@@ -227,6 +233,8 @@ export class Feed {
       changes.set(entry.key, isSameEntry(published, entry) ? published : entry);
     }
     this.#staged = { changes, isComplete: true, unleasedCount: entries.filter(isUnleased).length };
+    if (this.isLoaded)
+      for (const key of [...this.storedEntries.keys(), ...changes.keys()]) this.#checkForNewBase(key);
   }
 
   stageUpTo(rev: number): void {
@@ -234,9 +242,15 @@ export class Feed {
     for (const event of this.#held.events) {
       const { key } = event;
       this.#stage(key, entryAfter(event, this.#staged?.changes.get(key) ?? this.entries.get(key)));
+      this.#checkForNewBase(key);
     }
     this.dueRev = Math.max(this.dueRev, this.#held.rev);
     this.#held = undefined;
+  }
+
+  #checkForNewBase(key: string): void {
+    const [before, next] = [this.storedEntries.get(key), this.nextEntry(key)];
+    this.mayHaveNewBase ||= next === undefined ? isUnleased(before) : hasOutlineName(key) && next !== before;
   }
 
   /** The stored entries as they will be once the staged changes are published. */

@@ -9,6 +9,7 @@ import { excerpt } from '../../src/wire/text.ts';
 import { type ClientError, localError } from '../errors.ts';
 import { type Layers, OPTIONAL_MARK } from './layer-names.ts';
 import type { Feed } from './view-feed.ts';
+import type { ViewLayers } from './view-layers.ts';
 
 export interface HoldOptions {
   /** Names the keys in warnings. */
@@ -57,27 +58,22 @@ export class ViewHold {
   }
 
   /** Judges the next entries of the feeds, which must be from one revision. */
-  findReason(feeds: readonly Feed[], isOtherCluster: boolean, baseProblem?: string): string | undefined {
+  findReason(feeds: readonly Feed[], isOtherCluster: boolean, layers?: ViewLayers): string | undefined {
     const isEmpty = feeds.every(feed => feed.nextUnleasedCount === 0);
     if (isEmpty && isOtherCluster && feeds.some(feed => feed.unleasedCount > 0))
       return 'the cluster has been replaced, and the new one has none of its keys; restore them';
-    if (isEmpty && this.#options.hasDefaults) {
+    const empty = this.#requiredLayers.length === 0 ? [] : (layers?.emptyPrefixes ?? []);
+    if (this.#options.hasDefaults && empty.length === this.#options.layers?.prefixes.length)
       this.#requiredLayers = [];
-      return undefined;
-    }
-    const missing = this.#describeMissingLayers(feeds);
+    if (isEmpty && this.#options.hasDefaults) return undefined;
+    const missing = this.#describeMissingLayers(empty);
     // A reader without defaults has its own rule for having no key at all. That test copies the entries, so it is last.
     const hasNoKey = () => isEmpty && feeds.every(feed => [...feed.nextEntries.values()].length === 0);
-    return missing === undefined || hasNoKey() ? baseProblem : missing;
+    return missing === undefined || hasNoKey() ? layers?.findProblem() : missing;
   }
 
-  #describeMissingLayers(feeds: readonly Feed[]): string | undefined {
-    if (this.#requiredLayers.length === 0) return undefined;
-    const missing = feeds.flatMap(({ target, nextUnleasedCount }) =>
-      nextUnleasedCount === 0 && 'prefix' in target && this.#requiredLayers.includes(target.prefix)
-        ? target.prefix
-        : [],
-    );
+  #describeMissingLayers(empty: readonly string[]): string | undefined {
+    const missing = [...new Set(empty)].filter(prefix => this.#requiredLayers.includes(prefix));
     if (missing.length === 0) return undefined;
     const names = missing.map(prefix => excerpt(prefix)).join(' and ');
     const problem =

@@ -4,10 +4,12 @@
  * cannot be decrypted is an error only once the reader uses it.
  */
 
+import { directoriesOf } from '../../config/document/outline.ts';
 import type { Layer } from '../../config/engine/read.ts';
 import { mayHoldCiphertext, type Secret, secretsInValue } from '../../config/engine/secrets.ts';
 import type { Decrypter } from '../age/identity.ts';
 import type { Entry } from '../results.ts';
+import type { Layers } from './layer-names.ts';
 import { pathIn, type WatchTarget } from './watch.ts';
 
 /** Returns the ciphertexts of these layers that a reader would use, of which only those in `keys` matter. It must not throw. */
@@ -18,6 +20,7 @@ export interface SecretUse {
   readonly findSecrets?: SecretFinder | undefined;
   /** Other keys are never decrypted. `path` is the key without the prefix of its layer. Default: all may be read. */
   readonly mayRead?: (path: string) => boolean;
+  readonly layers?: Layers | undefined;
 }
 
 /** The entries of one prefix, as the cluster stores them. */
@@ -29,6 +32,8 @@ export interface StoredEntries {
 export interface StoredLayer {
   readonly prefix: string;
   readonly entries: StoredEntries;
+  /** As in a `Section`. */
+  readonly outerValue?: Entry | undefined;
 }
 
 interface Decrypted {
@@ -37,6 +42,19 @@ interface Decrypted {
   readonly errors?: Map<string, Error>;
   /** How many secret keys have failed on them. */
   readonly triedKeyCount?: number;
+}
+
+/** A section knows the members of an outer value under other keys, so all secrets of that value count as used. */
+export function usedSecrets(
+  findSecrets: SecretFinder,
+  layers: readonly (Layer & Pick<StoredLayer, 'outerValue'>)[],
+  keys: readonly string[],
+): Secret[] {
+  const outerValues = layers.flatMap(({ outerValue }) => outerValue ?? []);
+  return [
+    ...findSecrets(layers, keys),
+    ...outerValues.flatMap(({ key, value }) => secretsInValue(key, value)),
+  ];
 }
 
 export class ViewSecrets {
@@ -58,7 +76,17 @@ export class ViewSecrets {
   /** Whether a stored entry has yet to be passed to `decrypt`. */
   isSealed(entry: Entry, target: WatchTarget): boolean {
     if (!mayHoldCiphertext(entry.value) || this.#decrypted.has(entry)) return false;
-    return this.#use.mayRead?.(pathIn(target, entry.key)) ?? true;
+    const { mayRead, layers } = this.#use;
+    const path = pathIn(target, entry.key);
+    if (mayRead === undefined || mayRead(path)) return true;
+    if (!('prefix' in target) || layers === undefined || layers.prefixes.includes(target.prefix))
+      return false;
+    // The feed may have the whole layer of a section. A cache file is decrypted before that is known.
+    return layers.prefixes
+      .flatMap(prefix => ['', ...directoriesOf(prefix.slice(0, -1))].map(outer => prefix.slice(outer.length)))
+      .some(section =>
+        path.startsWith(section) ? mayRead(path.slice(section.length)) : section.startsWith(`${path}/`),
+      );
   }
 
   /** Why some part of a stored entry could not be decrypted. */
@@ -89,12 +117,11 @@ export class ViewSecrets {
     const { findSecrets } = this.#use;
     if (unreadable.length === 0 || findSecrets === undefined)
       return new Map(unreadable.map(entry => [entry, this.errorOf(entry) as Error]));
-    const layers = storedLayers().map(({ prefix, entries }) => ({
-      prefix,
-      entries: this.#revealAll(entries),
-    }));
+    const layers = storedLayers().map(layer => ({ ...layer, entries: this.#revealAll(layer.entries) }));
     const keys = unreadable.map(({ key }) => key);
-    const used = new Set(Array.from(findSecrets(layers, keys), ({ key, ciphertext }) => key + ciphertext));
+    const used = new Set(
+      usedSecrets(findSecrets, layers, keys).map(({ key, ciphertext }) => key + ciphertext),
+    );
     return new Map(
       unreadable.flatMap(entry =>
         [...(this.#decrypted.get(entry)?.errors ?? [])]

@@ -1,3 +1,4 @@
+import { baseKeyOf } from '../../config/document/base.ts';
 import type { Audience } from '../../config/engine/findings.ts';
 import type { Secret } from '../../config/engine/secrets.ts';
 import { type Identity, missingIdentity } from '../age/identity.ts';
@@ -11,6 +12,9 @@ import type { Entry } from '../results.ts';
 import { CacheFile, type ReaderNotes, type SavedSection, type SavedView } from './cache-file.ts';
 import { DenialWarning, isPassingDenial } from './denials.ts';
 import { type EntryLookup, lookupIn, traceLookups } from './entry-lookup.ts';
+import { EnvironmentLookup, type KeyEnvironment } from './environment-lookup.ts';
+import { LayerFinder } from './layer-finder.ts';
+import type { DocumentReader } from './layer-sections.ts';
 import { OfflineStart } from './offline-start.ts';
 import { SyncWaiters } from './sync.ts';
 import { type UnreadableSecret, ViewDecryption } from './view-decryption.ts';
@@ -18,7 +22,7 @@ import { type CacheChange, Feed, type FeedOwner } from './view-feed.ts';
 import { type HoldOptions, ViewHold } from './view-hold.ts';
 import { type ViewLayer, ViewLayers } from './view-layers.ts';
 import { type SecretUse, ViewSecrets } from './view-secrets.ts';
-import { idOfTarget, type WatchTarget } from './watch.ts';
+import { idOfTarget, nameOfTarget, type WatchTarget } from './watch.ts';
 
 /** Feeds without a watch are reread until their revisions agree. After this many tries, the start counts as failed. */
 const MAX_REREADS_AT_START = 20;
@@ -45,6 +49,10 @@ export interface Staleness {
 }
 
 export interface ViewOptions extends CacheOptions, HoldOptions, SecretUse {
+  /** How a reader of `layers` reads them, which decides what hides a section. Default: as `settings` does. */
+  readonly reader?: DocumentReader | undefined;
+  /** Whether a reader without `layers` calls `environmentAround`. */
+  readonly readsEnvironments?: boolean;
   /** False for a view that is read only once. It opens a watch only if its reads saw different revisions. */
   readonly isLive?: boolean;
   /** Whether to fail, instead of waiting, if no node responds within the timeout of the client at the start. */
@@ -99,6 +107,8 @@ export class View implements SyncableView {
   readonly #offlineStart: OfflineStart;
   readonly #hold: ViewHold;
   readonly #layers: ViewLayers | undefined;
+  readonly #finder: LayerFinder;
+  readonly #environments: EnvironmentLookup | undefined;
   #reader: (entriesOf: EntryLookup) => unknown = () => {};
   #wakeLoad = (): void => {};
   /** The revision at which the staged changes can be published. */
@@ -119,7 +129,17 @@ export class View implements SyncableView {
     const { subject, cacheFile, onWarning = warn, findInvalidKeys } = options;
     this.#context = context;
     this.#options = options;
-    this.#layers = options.layers && new ViewLayers(options.layers, context, this.#feeds);
+    const onFailure = (error: Error) => this.#fail(error);
+    this.#finder = new LayerFinder(context, {
+      stopped: this.#stopController.signal,
+      onAnswer: () => this.#scheduleAdvance(),
+      outlastsDenial: denial => !options.endsForRestart || isPassingDenial(denial),
+      onRetry: error => this.#offlineStart.handleFailedAttempt(error),
+      onFailure,
+    });
+    this.#layers =
+      options.layers && new ViewLayers(options.layers, context, this.#feeds, this.#finder, options.reader);
+    this.#environments = options.readsEnvironments ? new EnvironmentLookup(this.#finder, context) : undefined;
     const identity =
       options.identity ??
       context.ageIdentity ??
@@ -129,7 +149,6 @@ export class View implements SyncableView {
       findInvalidKeys?.(this.layersIn(lookupIn(sections))) ?? [];
     this.#cacheFile =
       cacheFile === undefined ? undefined : new CacheFile(context, cacheFile, onWarning, invalidKeysIn);
-    const onFailure = (error: Error) => this.#fail(error);
     this.#decryption =
       this.#secrets &&
       new ViewDecryption(this.#secrets, {
@@ -138,6 +157,7 @@ export class View implements SyncableView {
         clock: context.clock,
         stopped: this.#stopController.signal,
         findSecrets: options.findSecrets,
+        isReadInPart: ({ target }) => this.#environments?.isLayer(target) === true,
         onProgress: () => this.#scheduleAdvance(),
         onFailure,
         onWarning,
@@ -147,6 +167,7 @@ export class View implements SyncableView {
       file: this.#cacheFile,
       secrets: this.#secrets,
       layers: this.#layers,
+      finder: this.#finder,
       read: entriesOf => this.#reader(entriesOf),
       timesOut: () => options.timesOut?.() === true,
       onSaved: (saved, targets) => this.#publishSaved(saved, targets),
@@ -198,9 +219,9 @@ export class View implements SyncableView {
     return this.#decryption?.decryptedKeys ?? [];
   }
 
-  /** Whether the published value of a key with this prefix has been decrypted. */
-  isDecrypted(prefix: string, key: string): boolean {
-    return this.#feeds.get(idOfTarget({ prefix }))?.decryptedKeys.has(key) === true;
+  /** Whether the published value of a key has been decrypted. */
+  isDecrypted(key: string): boolean {
+    return this.#feedList.some(({ decryptedKeys }) => decryptedKeys.has(key));
   }
 
   /** The secrets that keep a reader of layers from its next revision. */
@@ -208,7 +229,7 @@ export class View implements SyncableView {
     return this.#decryption?.unreadable ?? [];
   }
 
-  /** The published layers with their bases, lowest first. Their maps are updated in place. */
+  /** The published layers with their bases, lowest first. The maps of whole layers are updated in place. */
   get layers(): readonly ViewLayer[] {
     return this.#layers?.published ?? [];
   }
@@ -216,6 +237,16 @@ export class View implements SyncableView {
   /** Looks up the layers with their bases, lowest first. This is how a reader of layers uses `load`. */
   layersIn(entriesOf: EntryLookup): ViewLayer[] {
     return this.#layers?.findIn(entriesOf) ?? [];
+  }
+
+  /** Whether one of `layers` is a section of a layer that has a base. */
+  isOverSection(prefix: string): boolean {
+    return this.#layers?.isOverSection(prefix) === true;
+  }
+
+  /** For the reader of `load` in a view that `readsEnvironments`. `EnvironmentLookup.around` has the rules. */
+  environmentAround(target: WatchTarget, entriesOf: EntryLookup): KeyEnvironment | undefined {
+    return this.#environments?.around(target, entriesOf);
   }
 
   /** Rejects if the identity cannot read one of these secrets, whose use `findSecrets` could not foresee. */
@@ -288,7 +319,9 @@ export class View implements SyncableView {
   checkpoint(): (notes?: ReaderNotes) => void {
     const [file, confirmation, content] = [this.#cacheFile, this.#confirmation, this.#content];
     if (file === undefined || confirmation === undefined) return () => {};
-    const sections = content.sections ?? this.#feedList.map(feed => feed.snapshot());
+    // During a hold, there may be a feed for a base that the published entries do not name.
+    const sections =
+      content.sections ?? this.#feedList.flatMap(feed => (feed.isLoaded ? feed.snapshot() : []));
     return (notes = content.notes) => {
       Object.assign(content, { sections, notes });
       file.save({ ...confirmation, sections, notes });
@@ -326,14 +359,25 @@ export class View implements SyncableView {
       this.#rejectedFeeds.delete(feed);
       this.#content = {};
     }
+    const added: Feed[] = [];
     for (const [id, target] of targets) {
       if (this.#feeds.has(id)) continue;
       const feed = new Feed(this.#context, target, this.#feedOwner, this.#secrets);
       this.#feeds.set(id, feed);
       feed.start();
+      added.push(feed);
     }
     this.#feedList = [...this.#feeds.values()];
+    this.#findLayersAround(added);
     this.#scheduleAdvance();
+  }
+
+  #findLayersAround(feeds: readonly Feed[]): void {
+    const mayBeInLayer = (feed: Feed) =>
+      feed.nextEntry(baseKeyOf(nameOfTarget(feed.target))) === undefined &&
+      (this.#layers?.mayBeSection(feed) ?? this.#environments?.isLayer(feed.target) === false);
+    this.#finder.ask(feeds.filter(mayBeInLayer).map(({ target }) => target));
+    for (const feed of feeds) feed.mayHaveNewBase = false;
   }
 
   #restart(): void {
@@ -352,7 +396,7 @@ export class View implements SyncableView {
     onRewind: () => this.#restart(),
     outlastsDenial: (feed, denial) => this.#outlastsDenial(feed, denial),
     onRetry: error => this.#offlineStart.handleFailedAttempt(error),
-    onFailure: error => this.#fail(error),
+    onFailure: ({ target }, error) => this.#fail(this.#environments?.explain(target, error) ?? error),
   };
 
   #outlastsDenial(feed: Feed, denial: ClientError): boolean {
@@ -403,13 +447,17 @@ export class View implements SyncableView {
       this.#select(this.#layers.targets);
       return;
     }
-    const isWhole = reachedRev >= this.#dueRev;
+    if (feeds.some(feed => feed.mayHaveNewBase))
+      this.#findLayersAround(feeds.filter(feed => feed.mayHaveNewBase));
+    const isWhole = reachedRev >= this.#dueRev && !this.#finder.isPending;
     if (isWhole) this.#checkStaged();
     // The feeds are not resumed during a decryption, so that the next revision does not join this one.
     if (this.#decryption?.isRunning || this.#stopController.signal.aborted) return;
     const isUsable = isWhole && !this.isHeld;
     const hasChanges = isUsable && feeds.some(feed => feed.hasStagedChanges);
-    for (const feed of feeds) if (this.#options.isLive !== false || feed.rev < this.#dueRev) feed.resume();
+    // Nor do they go on while the finder asks, since further removals could keep it asking for ever.
+    const isFollowing = this.#options.isLive !== false && !this.#finder.isPending;
+    for (const feed of feeds) if (isFollowing || feed.rev < this.#dueRev) feed.resume();
     if (feeds.some(feed => feed.isIdleBefore(this.#wantedRev))) this.#scheduleProgressRequests();
 
     this.isCurrent = isUsable && feeds.every(feed => feed.isCurrent);
@@ -439,7 +487,7 @@ export class View implements SyncableView {
   /** `cluster` is where the staged entries come from. */
   #findProblem(cluster: string): string | undefined {
     const isOtherCluster = cluster !== (this.#confirmation?.cluster ?? cluster);
-    return this.#hold.findReason(this.#feedList, isOtherCluster, this.#layers?.findProblem());
+    return this.#hold.findReason(this.#feedList, isOtherCluster, this.#layers);
   }
 
   #updateHold(reason: string | undefined): void {

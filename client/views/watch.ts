@@ -84,12 +84,7 @@ export async function* watch(
   let nextRev = from;
   let mustReset = initial;
   let { clusterReplaced } = context;
-  const retries = new WatchRetries(
-    context,
-    excerpt('key' in target ? target.key : target.prefix),
-    hooks,
-    denialListener,
-  );
+  const retries = new WatchRetries(context, excerpt(nameOfTarget(target)), hooks, denialListener);
   const resetFilter = new ResetFilter();
   for (;;) {
     try {
@@ -461,6 +456,10 @@ export type WatchTarget = { readonly key: string } | { readonly prefix: string }
 
 export function idOfTarget(target: WatchTarget): string {
   return 'key' in target ? `key ${target.key}` : `prefix ${target.prefix}`;
+}
+
+export function nameOfTarget(target: WatchTarget): string {
+  return 'key' in target ? target.key : target.prefix;
 }
 
 /** A key without the prefix of its target. */

@@ -12,8 +12,8 @@ const SIMULATE = new URL('../../sim/applications/simulate.js', import.meta.url).
 /** A view that does not wait for its feeds to agree after one of them has been read. */
 const MIXING_VIEW = {
   file: 'client/views/view.js',
-  find: 'const isWhole = reachedRev >= this.#dueRev;',
-  replace: 'const isWhole = reachedRev >= 0;',
+  find: 'const isWhole = reachedRev >= this.#dueRev &&',
+  replace: 'const isWhole = reachedRev >= 0 &&',
 };
 
 async function traceOf(seed: number, options: { duration?: number } = {}): Promise<string> {

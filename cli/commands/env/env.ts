@@ -4,7 +4,7 @@ import { hasCode } from '../../../client/errors.ts';
 import { parseLayers, prefixOfLayer } from '../../../client/views/layer-names.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
-import { isOutline, type Layer } from '../../../config/engine/read.ts';
+import { isOutline, type Layer, READERS } from '../../../config/engine/read.ts';
 import { escapeInvisible } from '../../../src/wire/text.ts';
 import { standardOutputCheck } from '../../files/readable-file.ts';
 import { keyPrefix } from '../../options/prefix.ts';
@@ -76,8 +76,8 @@ everything but letters and digits: with the prefix /app/, /app/db/host becomes D
 added to its environment. raftline forwards signals to it and exits with its status. A binary value is passed as its data
 URL. \${NAME} in a value is never expanded.
 
-Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. A layer
-of raftline apply is read over its bases, or alone as only:PREFIX. Write optional:PREFIX for a layer that may be empty. An
+Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. env
+reads the environment: a layer of raftline apply, or a section of one, over its bases. only:PREFIX reads it alone. Write optional:PREFIX for a layer that may be empty. An
 imported null removes the variables of earlier layers at and below its path. Any other value leaves those below its path,
 with a warning. A later hosts[0] overrides the whole list. A later pool-name overrides an earlier poolName,
 unless one layer has both spellings or you pass --keep-case.
@@ -119,7 +119,11 @@ the rest of a move or import. docs/reference/cli-conventions.md has more on sign
     // `--sources` prints no values.
     const findSecrets: SecretFinder = stored =>
       flags.sources ? [] : new Environment(stored, keepsCase).secrets;
-    const view = openCommandView('env', subject, invocation, client, { layers: named, findSecrets });
+    const view = openCommandView('env', subject, invocation, client, {
+      layers: named,
+      reader: { options: READERS.env },
+      findSecrets,
+    });
     try {
       await view.followLayers();
     } catch (error) {

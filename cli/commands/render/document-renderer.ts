@@ -1,5 +1,6 @@
 /* Renders the merged document of several prefixes, without a template. */
 import { hasCode } from '../../../client/errors.ts';
+import type { DocumentReader } from '../../../client/views/layer-sections.ts';
 import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
 import { baseKeyOf } from '../../../config/document/base.ts';
@@ -134,6 +135,13 @@ export function secretFinderOf(format: Format): SecretFinder {
     const secretsOfFile = () =>
       format === 'properties' ? readProperties(reading).secrets : reading.secrets();
     return unlessTooComplex(secretsOfFile) ?? reading.secrets([...reading.values()]);
+  };
+}
+
+export function readerOf(format: Format): DocumentReader {
+  return {
+    options: format === 'properties' ? READERS.properties : READERS.render,
+    parseJson: parseStoredJson,
   };
 }
 

@@ -71,6 +71,8 @@ With --watch, whatever has failed is tried again after a pause that doubles from
 s for --check, the template and FILE. At the start, a broken template, a FILE that is refused or cannot be written, or a
 secret that cannot be decrypted ends raftline with status 2.
 
+render reads the environment: a layer, or a section or key in it, over its bases. only: before a name reads the layer alone.
+
 With --format, the arguments are layers, with their bases, optional: and only: as for raftline env. A key of a later layer overrides
 that of an earlier one, and a list or a JSON object is replaced as a whole. Sensitive values are not masked. If every PREFIX
 ends with /, the extension of FILE can stand in for --format. docs/reference/documents.md has the rules for types and order,
@@ -81,6 +83,7 @@ docs/reference/cli-conventions.md has the rules for conditions, and for acting o
 
   {{ "/app/port" | key }}            a value; an error if the key does not exist
   {{ "/app/port" | key: "80" }}      a value, or 80
+  {{ "only:/app/port" | key }}       a value that the layer has itself
   {{ "/app/limits" | key | parse_json | map: "cpu" }}
   {% assign hosts = "/app/hosts/" | keys %}
   {% for host in hosts %} {{ host.name }} {{ host.value }} {% endfor %}
@@ -95,7 +98,7 @@ until one registers, so a service that was really stopped stays listed. With --c
 A binary value is rendered as its data URL, with a warning, or with --bytes as its bytes. For a file with nothing else, write the
 template {{ "/app/keystore" | key -}}, whose dash drops the newline after it.
 
-If a key or a layer is missing, or all layers are empty, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged.
+If a key, a layer or a base is missing, or all layers are empty, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged.
 
 --cache-file works as for raftline env. It keeps the keys of the last rendering that passed --check.
 
@@ -128,6 +131,8 @@ If a key or a layer is missing, or all layers are empty, nothing is written, and
     const findSecrets = format && documents?.secretFinderOf(format);
     const view = openCommandView('render', `the data of ${subject}`, invocation, context.client, {
       layers,
+      reader: format && documents?.readerOf(format),
+      readsEnvironments: format === undefined,
       findSecrets,
       endsForRestart: true,
     });

@@ -2,10 +2,13 @@ import { dirname } from 'node:path';
 import type { Liquid, Template } from 'liquidjs';
 import type { Entry } from '../../../client/client.ts';
 import { type Instance, instanceOf, servicePrefix } from '../../../client/coordination/instance.ts';
+import { hasCode } from '../../../client/errors.ts';
 import { sortByKey } from '../../../client/views/cached.ts';
 import type { EntryLookup } from '../../../client/views/entry-lookup.ts';
+import type { KeyEnvironment } from '../../../client/views/environment-lookup.ts';
+import { parseOnly } from '../../../client/views/layer-names.ts';
 import type { View } from '../../../client/views/view.ts';
-import type { WatchTarget } from '../../../client/views/watch.ts';
+import { nameOfTarget, type WatchTarget } from '../../../client/views/watch.ts';
 import { layerOf, READERS, read } from '../../../config/engine/read.ts';
 import { isArmoured, type Secret, secretsInValue } from '../../../config/engine/secrets.ts';
 import { readSmallFile } from '../../../src/files/small-file.ts';
@@ -42,7 +45,7 @@ function describeTemplateError(error: unknown, path: string, hasReadKeys: boolea
   const isFileAtFault = /^(Parse|Tokenization)Error$/.test(name) || isFileError(originalError);
   return {
     message: `render ${location}: ${text}${hint}`,
-    status: originalError instanceof MissingKeyError ? 1 : 2,
+    status: originalError instanceof MissingKeyError || hasCode(originalError, 'KEY_NOT_FOUND') ? 1 : 2,
     needsRepair: isFileAtFault || !hasReadKeys,
   };
 }
@@ -89,6 +92,10 @@ export class TemplateRenderer implements Renderer {
   #targets: WatchTarget[] = [];
   #binaryValues = new Set<string>();
   #entries = new Set<Entry>();
+  /** The keys and prefixes whose policies matter. Of the layers of an environment, it uses only a part. */
+  #names = new Set<string>();
+  /** For each entry of an environment, its path in all layers. An override is as sensitive as what it overrides. */
+  #namesOfEntries = new Map<Entry, readonly string[]>();
   #secrets: Secret[] = [];
   /** The registered instances of each service that the current pass has read. */
   #instances = new Map<string, readonly Instance[]>();
@@ -130,10 +137,13 @@ export class TemplateRenderer implements Renderer {
     if (result.isComplete || !this.hasTargets) this.#keptTargets = this.#targets;
     const { services } = this.#options;
     services.warnOfChanges(this.#instances);
+    // The view leaves a secret of a whole layer as it is if the identity cannot read it.
+    await this.#view.checkReadable(this.#secrets);
     if ('error' in result) throw result.error;
     const { text } = result;
     assertDecrypted(text, this.#secrets);
-    const { decryptedKeys } = this.#view;
+    const usedKeys = new Set(Array.from(this.#entries, ({ key }) => key));
+    const decryptedKeys = this.#view.decryptedKeys.filter(key => usedKeys.has(key));
     const serviceNotes = services.notesFor(this.#instances);
     const { sensitive } = await this.#readPolicies();
     const rendering = {
@@ -141,7 +151,11 @@ export class TemplateRenderer implements Renderer {
       decryptedKeys,
       // A template that has used a ciphertext has failed above.
       sensitiveKey: [...this.#entries].find(
-        ({ key, value }) => !isArmoured(value ?? '') && mayBeSensitive({ sensitive }, key, value),
+        entry =>
+          !isArmoured(entry.value ?? '') &&
+          (this.#namesOfEntries.get(entry) ?? [entry.key]).some(key =>
+            mayBeSensitive({ sensitive }, key, entry.value),
+          ),
       )?.key,
       hasSecretPatterns: hasSecretPatterns({ sensitive }),
       saveCache: () => saveCache({ ...serviceNotes, sensitive }),
@@ -155,7 +169,7 @@ export class TemplateRenderer implements Renderer {
   /** A template can do without the policies: any value then counts as sensitive. */
   async #readPolicies(): Promise<PolicyNotes> {
     const { policies, needsPolicies } = this.#options;
-    const prefixes = this.#targets.map(target => ('key' in target ? target.key : target.prefix));
+    const prefixes = [...this.#names];
     return prefixes.length > 0 && needsPolicies() ? policies.read(prefixes).catch(() => ({})) : {};
   }
 
@@ -165,10 +179,17 @@ export class TemplateRenderer implements Renderer {
    */
   #renderPass(template: Template[], entriesOf: EntryLookup): { text: string } | { error: unknown } {
     this.#options.onRead();
-    this.#entriesOf = entriesOf;
+    this.#entriesOf = target => {
+      this.#targets.push(target);
+      const entries = entriesOf(target);
+      this.#isLoading ||= entries === undefined;
+      return entries;
+    };
     this.#targets = [];
     this.#binaryValues = new Set();
     this.#entries = new Set();
+    this.#names = new Set();
+    this.#namesOfEntries = new Map();
     this.#secrets = [];
     this.#instances = new Map();
     this.#isLoading = false;
@@ -206,33 +227,64 @@ export class TemplateRenderer implements Renderer {
     return decodeTextFile(readSmallFile(path), quoteIfNeeded(path));
   }
 
-  /** The entries in the order of their keys; undefined while they are loading. */
+  /** The stored entries in the order of their keys; undefined while they are loading. */
   #read(target: WatchTarget): Entry[] | undefined {
-    this.#targets.push(target);
+    this.#names.add(nameOfTarget(target));
     const entries = this.#entriesOf(target);
-    this.#isLoading ||= entries === undefined;
-    for (const entry of entries?.values() ?? []) {
-      const { key, value } = entry;
-      this.#entries.add(entry);
-      if (value !== null && isDataUrl(value)) this.#binaryValues.add(value);
-      this.#secrets.push(...secretsInValue(key, value));
-    }
+    for (const entry of entries?.values() ?? []) this.#use(entry);
     return entries && sortByKey(entries.values());
   }
 
-  #keyFilter(key: string, [fallback]: readonly unknown[]): unknown {
+  #use(entry: Entry): void {
+    const { key, value } = entry;
+    this.#entries.add(entry);
+    if (value !== null && isDataUrl(value)) this.#binaryValues.add(value);
+    this.#secrets.push(...secretsInValue(key, value));
+  }
+
+  /** Undefined if the stored entries are the answer. */
+  #environmentAround(target: WatchTarget, isAlone: boolean): KeyEnvironment | undefined {
+    const environment = isAlone ? undefined : this.#view.environmentAround(target, this.#entriesOf);
+    for (const name of environment?.namesOf(nameOfTarget(target)) ?? []) this.#names.add(name);
+    return environment;
+  }
+
+  /** The value that a key has from `source`. */
+  #take(environment: KeyEnvironment, key: string, source: Entry): string {
+    this.#use(source);
+    this.#namesOfEntries.set(source, [source.key, ...environment.namesOf(key)]);
+    return source.value ?? '';
+  }
+
+  #keyFilter(name: string, [fallback]: readonly unknown[]): unknown {
+    const { prefix: key, isAlone } = parseOnly(name);
     // The name is empty if it comes from another key that is still loading. No real key is empty.
     const entries = key === '' ? [] : this.#read({ key });
-    const value = entries === undefined ? '' : (entries[0]?.value ?? fallback);
+    const environment = key === '' ? undefined : this.#environmentAround({ key }, isAlone);
+    if (entries === undefined || environment?.isLoaded === false) return '';
+    const inherited = environment?.get(key);
+    const value =
+      (inherited && this.#take(environment as KeyEnvironment, key, inherited)) ??
+      entries[0]?.value ??
+      fallback;
     if (value !== undefined) return value;
     throw new MissingKeyError(
       `there is no key ${quoteIfNeeded(key)}; create it, or give a default value: key: "…"`,
     );
   }
 
-  #keysFilter(prefix: string): object[] {
-    const values = read([layerOf(prefix, this.#read({ prefix }) ?? [])], READERS.template).values();
-    return Array.from(values, ({ key, text }) => ({ key, name: key.slice(prefix.length), value: text }));
+  #keysFilter(name: string): object[] {
+    const { prefix, isAlone } = parseOnly(name);
+    const itemOf = (key: string, value: string) => ({ key, name: key.slice(prefix.length), value });
+    const environment = this.#environmentAround({ prefix }, isAlone);
+    const stored = this.#read({ prefix }) ?? [];
+    if (environment !== undefined)
+      return environment
+        .list(prefix, stored)
+        .map(([key, source]) => itemOf(key, this.#take(environment, key, source)));
+    return Array.from(read([layerOf(prefix, stored)], READERS.template).values(), ({ key, text }) =>
+      itemOf(key, text),
+    );
   }
 
   #serviceFilter(name: string): readonly object[] {

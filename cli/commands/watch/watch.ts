@@ -1,17 +1,12 @@
-import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import type { ClusterEvent, HistoryEvent, WatchUpdate } from '../../../client/results.ts';
 import { startsInSkippedRevisions } from '../../../client/tooling/read/states.ts';
-import { ENDING_FOR_RESTART } from '../../../client/views/denials.ts';
-import { listingFilter } from '../../../config/document/listing.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
-import { EXIT_NOT_FOUND, runHook } from '../../program/child-command.ts';
 import {
   type CommandContext,
   clientCommand,
   rejectAtPrompt,
   reportNoResult,
   streamUntilStopped,
-  whenAborted,
 } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import {
@@ -24,8 +19,9 @@ import {
 } from '../../program/output.ts';
 import { formatVersionTime } from '../../program/times.ts';
 import { loadMasking, maskChange, REVEAL_FLAG } from '../../review/sensitive.ts';
-import { ChangeTracker, SETTLE_FLAG, settlePolicyOf } from '../../watching/change-tracker.ts';
-import { warnWhenStale, watchAndWarn } from '../../watching/stale-warning.ts';
+import { SETTLE_FLAG, settlePolicyOf } from '../../watching/change-tracker.ts';
+import { watchAndWarn } from '../../watching/stale-warning.ts';
+import { runOnChanges } from './run-on-changes.ts';
 
 const WATCH_FLAGS = {
   from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
@@ -41,15 +37,19 @@ export const watch = clientCommand({
   name: 'watch',
   staysConnected: true,
   about: 'streams changes to keys, or runs a command on each change',
-  usage: 'watch PREFIX [--from REV] [--who] | watch PREFIX [--settle TIME] -- COMMAND… | watch --cluster',
+  usage:
+    'watch PREFIX [--from REV] [--who] | watch [only:]PREFIX [--settle TIME] -- COMMAND… | watch --cluster',
   details: `Prints one tab-separated line per event: revision, "set", key and value, or revision, "remove" and key. Keys and values are
 quoted as by raftline list. Runs until Ctrl-C, and survives node failures. If events have been compacted, it prints a line with
-the revision and "reset", followed by all current keys as "set" events.
+the revision and "reset", followed by all current keys as "set" events. This stream reads stored keys, and shows no change of a base.
 
 With a COMMAND, runs it at the start and again after each change. COMMAND gets the current keys on standard input, one JSON
 object with "key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run
 trigger one more run. A failure is reported, and COMMAND runs again after the next change. docs/reference/cli-conventions.md
 has more on acting on changes.
+
+With a COMMAND, watch reads the environment: a layer or its section has the inherited keys too, under its own prefix.
+only:PREFIX reads the layer alone. While a base is missing, COMMAND is not run. At the start, the exit status is then 1.
 
   raftline watch /app/
   raftline watch /app/ --from 42     replays changes from revision 42
@@ -75,7 +75,14 @@ has more on acting on changes.
     if (hasCommand) rejectAtPrompt('watch', context);
     return streamUntilStopped(context, async signal => {
       try {
-        if (hasCommand) return await runOnChanges(prefix ?? '', invocation, context, signal);
+        if (hasCommand)
+          return await runOnChanges(
+            prefix ?? '',
+            invocation.childArgv,
+            context.client,
+            settlePolicyOf(invocation),
+            signal,
+          );
         if (cluster) await watchCluster(invocation, context, signal);
         else await watchKeys(prefix ?? '', invocation, context, signal);
       } catch (error) {
@@ -86,46 +93,6 @@ has more on acting on changes.
   },
 });
 
-/** Runs a command now, and again after each change of the keys, until the signal is aborted. */
-async function runOnChanges(
-  prefix: string,
-  invocation: WatchInvocation,
-  { client }: CommandContext,
-  signal: AbortSignal,
-): Promise<number> {
-  const argv = invocation.childArgv;
-  // A new outline changes a type, which the command may read with `export`.
-  const cache = client.cached(prefix, { ...WITH_OUTLINES, ...ENDING_FOR_RESTART });
-  const isListed = listingFilter(prefix);
-  await Promise.race([cache.ready, whenAborted(signal)]);
-  // A cache that outlasts a denial has a failure too.
-  let fatalError: Error | undefined;
-  void cache.ended.then(() => {
-    fatalError = cache.failure;
-  });
-  const changeTracker = new ChangeTracker(settlePolicyOf(invocation));
-  changeTracker.track(cache);
-  warnWhenStale(cache, `watch ${quoteIfNeeded(prefix)}`);
-  while (!signal.aborted) {
-    const { rev } = cache;
-    const lines = cache
-      .entries()
-      .filter(({ key }) => isListed(key))
-      .map(({ key, value, mod, lease }) => JSON.stringify({ key, value, mod, lease }));
-    const input = lines.map(line => `${line}\n`).join('');
-    const env = { RAFTLINE_REV: String(rev), RAFTLINE_PREFIX: prefix };
-    const status = await runHook(argv, { commandName: 'watch', env, input });
-    if (status === EXIT_NOT_FOUND) return status;
-    if (status !== 0 && !signal.aborted)
-      printError(
-        `watch ${quoteIfNeeded(prefix)}: ${quoteIfNeeded(argv[0] ?? '')} exited with ${status} at revision ${rev}`,
-      );
-    await changeTracker.waitForChange(signal);
-    if (fatalError !== undefined) throw fatalError;
-  }
-  return 0;
-}
-
 export const history = clientCommand({
   name: 'history',
   about: 'prints the change history of a key',
@@ -133,7 +100,8 @@ export const history = clientCommand({
   details: `Prints one line per change, oldest first: revision, time, user (if logged in), message (if any), "set" or "remove", and value.
 Piped output is tab-separated and has only the revision, "set" or "remove", and the value; --who appends the time, user and message.
 Nodes retain the recent history of the whole store (see raftline serve --help), and the versions that a policy keeps. A warning is
-printed if earlier changes may be missing. Exits with 1 if there are no changes.
+printed if earlier changes may be missing. Exits with 1 if there are no changes. history reads stored keys, and shows no change
+of a base.
 
   raftline history /app/db
   raftline get /app/db --rev 41          the value as it was then

@@ -87,6 +87,34 @@ slow.describe(
       expect(await run()).to.include({ status: 0, out: PRODUCTION.out });
     });
 
+    it('a reader that is holding its values keeps a usable cache file', async () => {
+      const cacheFile = ['--cache-file', cluster.path('cache.json')];
+      const out = cluster.write('out.yaml', '');
+      const check = `test -e '${cluster.path('go')}'`;
+      const program = cluster.launch(
+        'render',
+        '/shop/canary/',
+        '--out',
+        out,
+        '--watch',
+        '--check',
+        check,
+        ...cacheFile,
+      );
+      await advance(500);
+      await write(over('/shop/production/', '/none/'));
+      // The retry of the check saves the file during the hold.
+      cluster.write('go', '');
+      await advance(10_000);
+      program.kill('SIGTERM');
+      await program.finish();
+      await cluster.stop('n1');
+      expect(await cluster.run('env', '/shop/canary/', ...cacheFile)).to.include({
+        status: 0,
+        out: PRODUCTION.out,
+      });
+    });
+
     it('render keeps a sensitive value of a base from other users', async function () {
       if (process.platform === 'win32') skip(this, 'Windows has no file modes');
       await cluster.client().setPolicy('/shop/common/', { sensitive: ['token'] });

@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import type { Client, ClientError } from '../../../client/client.ts';
 import type { Feed } from '../../../client/views/view-feed.ts';
 import { ViewHold } from '../../../client/views/view-hold.ts';
+import type { ViewLayers } from '../../../client/views/view-layers.ts';
 import { writeRevision } from '../../shared/bases.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { slow } from '../../shared/long.ts';
@@ -191,7 +192,10 @@ describe('the check for a hold, which runs for each change', () => {
         },
       }));
       const hold = new ViewHold({ subject: 'layers', layers: { prefixes, required, alone: [] } }, () => {});
-      hold.findReason(feeds as unknown as Feed[], false);
+      hold.findReason(feeds as unknown as Feed[], false, {
+        emptyPrefixes: prefixes,
+        findProblem() {},
+      } as ViewLayers);
       return visits;
     }
     expect({ optional: countVisits([]), required: countVisits(['/a/']) }).to.deep.equal({

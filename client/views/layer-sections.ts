@@ -1,0 +1,122 @@
+/*
+ * Cuts the same section out of several layers, so that a reader can take the parts for layers of their own. What a layer
+ * has at or above the section matters too: a null or a value there may hide the section of the earlier layers, and a JSON
+ * object may contain it. `read` decides that, on a skeleton in which one probe stands for a layer's keys in the section.
+ */
+import { flatten } from '../../config/document/flatten.ts';
+import { hasOutlineName } from '../../config/document/listing.ts';
+import { parentsOf } from '../../config/document/paths.ts';
+import { trimName } from '../../config/document/shape.ts';
+import { type ConfigMap, type JsonParser, unlessTooComplex } from '../../config/document/tree.ts';
+import {
+  isOutline,
+  type Layer,
+  layerOf,
+  type Member,
+  membersOf,
+  type ReadOptions,
+  read,
+} from '../../config/engine/read.ts';
+import type { Entry } from '../results.ts';
+import { jsonOf } from './setting-values.ts';
+import type { StoredLayer } from './view-secrets.ts';
+
+/** How a reader calls `read`. */
+export interface DocumentReader {
+  readonly options: ReadOptions;
+  readonly parseJson?: JsonParser;
+}
+
+export interface Section {
+  readonly prefix: string;
+  readonly entries: Map<string, Entry>;
+  /** A value at or above the section that its members come from, or may come from once it is decrypted. */
+  readonly outerValue?: Entry | undefined;
+}
+
+/** `layers` are lowest first. `path` is a prefix within each, such as `db/`, or `db/pool_` for some members of `db`. */
+export function sectionsOf(layers: readonly StoredLayer[], path: string, reader: DocumentReader): Section[] {
+  const directory = directoryOf(path);
+  const sections = directorySectionsOf(layers, directory, reader);
+  if (directory === path) return sections;
+  // The nulls among these members are in the outline of their directory, which the result lacks.
+  const visibleKeys = new Set(Array.from(read(sections, reader.options).values(), ({ key }) => key));
+  return sections.map(section => {
+    const prefix = section.prefix + path.slice(directory.length);
+    const entries = [...section.entries].filter(
+      ([key, { value }]) => key.startsWith(prefix) && (visibleKeys.has(key) || isOutline(key, value)),
+    );
+    return { ...section, prefix, entries: new Map(entries) };
+  });
+}
+
+function directorySectionsOf(
+  layers: readonly StoredLayer[],
+  directory: string,
+  { options, parseJson }: DocumentReader,
+): Section[] {
+  const stored = layers.map(({ prefix, entries }) =>
+    [...entries.values()].filter(({ key }) => key.startsWith(prefix + directory)),
+  );
+  const probeOf = (index: number): string => `${layers[index]?.prefix}${directory}\0probe${index}`;
+  const skeleton = layers.map((layer, index) =>
+    skeletonOf(layer, directory, stored[index]?.length === 0 ? [] : [probeOf(index)]),
+  );
+  const reading = read(skeleton, { ...options, plainValues: 'json', limitsDepth: false }, parseJson);
+  const visibleKeys = new Set(Array.from(reading.values(), ({ key }) => key));
+  // A reader that keeps the keys below a value takes each key as it is, and does not look into one.
+  const way = options.keysBelowValue === 'kept' ? [] : wayTo(directory, reading.document());
+  const outer = way.flatMap(member => member?.source ?? member?.base ?? []).at(-1);
+  const members = [...membersOf(way.at(-1))].flatMap(([name, { source, value }]) =>
+    value !== undefined && source?.key === outer?.key ? [[name, value] as const] : [],
+  );
+  return layers.map((layer, index) => {
+    const prefix = layer.prefix + directory;
+    const outerValue = outer?.layer.index === index ? layer.entries.get(outer.key) : undefined;
+    const own = visibleKeys.has(probeOf(index)) ? (stored[index] ?? []) : [];
+    const entries = [
+      ...(outerValue === undefined ? [] : entriesOf(new Map(members), prefix, outerValue)),
+      ...own,
+    ];
+    return { prefix, entries: new Map(entries.map(entry => [entry.key, entry])), outerValue };
+  });
+}
+
+/** The values and the outlines on the way to a directory, and the probes in it. */
+function skeletonOf({ prefix, entries }: StoredLayer, directory: string, probes: readonly string[]): Layer {
+  const parents = parentsOf(directory).map(path => prefix + path);
+  const directories = new Set(parents.map(directoryOf));
+  const outer = [...entries.values()].filter(
+    ({ key }) => parents.includes(key) || (hasOutlineName(key) && directories.has(directoryOf(key))),
+  );
+  return layerOf(prefix, [...outer, ...probes.map(key => ({ key, value: '' }))]);
+}
+
+/** The members from the root down to a directory. The last is undefined if the document has nothing there. */
+function wayTo(directory: string, root: Member): (Member | undefined)[] {
+  const way = [root];
+  for (let rest = directory; rest !== '';) {
+    const [name, next] =
+      [...membersOf(way.at(-1))].find(([one]) => rest.startsWith(`${trimName(one)}/`)) ?? [];
+    if (name === undefined || next === undefined) return [...way, undefined];
+    way.push(next);
+    rest = rest.slice(trimName(name).length + 1);
+  }
+  return way;
+}
+
+/** The members of a JSON object as the keys of an exact document. One that exceeds its limits gets plain keys. */
+function entriesOf(members: ConfigMap, prefix: string, origin: Entry): Entry[] {
+  if (members.size === 0) return [];
+  const texts =
+    unlessTooComplex(() => flatten(members).values) ??
+    Array.from(
+      members,
+      ([name, node]) => [name, typeof node === 'string' ? node : JSON.stringify(jsonOf(node))] as const,
+    );
+  return [...texts].map(([path, value]) => ({ ...origin, key: prefix + path, value }));
+}
+
+function directoryOf(key: string): string {
+  return key.slice(0, key.lastIndexOf('/') + 1);
+}
