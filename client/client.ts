@@ -6,6 +6,7 @@ import type { Violation } from '../src/wire/policy-ops.ts';
 import type { Success } from '../src/wire/reply.ts';
 import type { ExactFieldsOf, FieldsOf } from '../src/wire/request-fields.ts';
 import type { ReviewablePlan } from './config/change-plan.ts';
+import { type PlanOptions, type PromoteOptions, planUpdate, withWarnings } from './config/copy.ts';
 import {
   listPolicies,
   type Policy,
@@ -14,14 +15,8 @@ import {
   setPolicy,
   validate,
 } from './config/policies.ts';
-import {
-  type PlanOptions,
-  type PromoteOptions,
-  planPromote,
-  planRollback,
-  planUpdate,
-  withWarnings,
-} from './config/promote-and-rollback.ts';
+import { planPromote } from './config/promote.ts';
+import { planRollback } from './config/rollback.ts';
 import type { Fields, ReplyTo } from './connection/call.ts';
 import type { ClientEvents } from './connection/monitor.ts';
 import {
@@ -110,7 +105,7 @@ export type { HiddenKey } from '../config/engine/plan.ts';
 export type { ErrorCode, Failure } from '../src/wire/errors.ts';
 export type { ChangePlan, PromotePlan, ReviewablePlan } from './config/change-plan.ts';
 export type { ApplyOptions } from './config/commit.ts';
-export type { PlanOptions, PromoteOptions } from './config/promote-and-rollback.ts';
+export type { PlanOptions, PromoteOptions } from './config/copy.ts';
 export type { RequestTrace } from './connection/tracing.ts';
 export type { Diff, Difference } from './keys/diff.ts';
 export type { KeySelection } from './keys/key-selection.ts';
@@ -464,8 +459,8 @@ export class Client implements StoreMethods {
   /**
    * Plans to restore a prefix or a key as it was at a revision or time, and to remove the keys created since. Keys with
    * a lease and excluded keys are left alone. Rejects with COMPACTED unless all other keys are known at that point, and
-   * with TOO_LARGE if the differences do not fit in one revision. Rejects with BAD_REQUEST if it would undo a revision
-   * in a layer but not in its base, unless the prefix begins with `only:`.
+   * with TOO_LARGE if the differences do not fit in one revision. Rejects with BAD_REQUEST if applications would not get
+   * their earlier values, because a base has changed too, unless the prefix begins with `only:`.
    *
    *     const plan = await client.planRollback('/production/', 41);
    *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });
@@ -475,7 +470,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone.
+   * Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone. A layer with a
+   * base needs a target with the same base, or without `prune` that base itself, unless `from` begins with `only:`.
    *
    *     const plan = await client.planPromote('/staging/', '/production/', { exclude: ['db/*'] });
    *     if ((await plan.diffId()) === approvedId) await plan.apply();

@@ -18,6 +18,7 @@ export const CLIENT_COMMANDS: Readonly<Record<string, () => Promise<ClientComman
   changes: async () => (await import('./changes/changes.ts')).changes,
   policy: async () => (await import('./policy/policy.ts')).policy,
   secrets: async () => (await import('./secrets/secrets.ts')).secrets,
+  show: async () => (await import('./changes/show.ts')).show,
   diff: async () => (await import('./changes/diff.ts')).diff,
   rollback: async () => (await import('./changes/rollback.ts')).rollback,
   promote: async () => (await import('./changes/promote.ts')).promote,

@@ -1,5 +1,6 @@
 import type { Client, Condition, HistoryEvent } from '../../client/client.ts';
-import { planPromote, planRollback } from '../../client/config/promote-and-rollback.ts';
+import { planPromote } from '../../client/config/promote.ts';
+import { planRollback } from '../../client/config/rollback.ts';
 import { ignoring } from '../../client/errors.ts';
 import { describeKey } from '../../client/tooling/read/reader.ts';
 import { ONLY_MARK } from '../../client/views/layer-names.ts';
@@ -199,7 +200,11 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       };
     },
 
-    remove: ({ key, mod, message }) => revisionOf(currentClient().remove(key, writeOptions(mod, message))),
+    remove({ key, mod, message }) {
+      const fields = { key, ...writeOptions(mod, message) };
+      const writing = writeKeys({ client: currentClient() }, 'remove', fields, { kind: 'edit-key' });
+      return revisionOf(writing.then(({ reply }) => reply));
+    },
 
     compare: sides => compare(currentClient(), sides),
 

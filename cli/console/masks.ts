@@ -3,7 +3,7 @@ import { type Client, ClientError, type Violation } from '../../client/client.ts
 import { ignoring } from '../../client/errors.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
-import { readingPoliciesOf } from '../review/policies.ts';
+import { maskingPoliciesOf } from '../review/policies.ts';
 import { type Masking, maskingOf } from '../review/sensitive.ts';
 
 const MAX_LISTED_VIOLATIONS = 100;
@@ -14,7 +14,7 @@ const HIDDEN_REASON = 'has a sensitive value that the schema rejects';
  * includes every policy that was set before they were read.
  */
 export async function readMasking(client: Client, prefixes: readonly string[] = ['']): Promise<Masking> {
-  const isMasked = maskingOf(await readingPoliciesOf(client, prefixes));
+  const isMasked = maskingOf(await maskingPoliciesOf(client, prefixes));
   return (key, ...values) => !prefixes.some(prefix => key.startsWith(prefix)) || isMasked(key, ...values);
 }
 

@@ -2,6 +2,8 @@
 
 import { createHash } from 'node:crypto';
 import type { Client, Entry } from '../../client/client.ts';
+import { withTypesOfBases } from '../../client/tooling/edit/edit.ts';
+import { readSharedPatterns } from '../../client/tooling/read/environment.ts';
 import { decryptForEditing } from '../../client/tooling/read/reader.ts';
 import { loadStateAt } from '../../client/tooling/read/states.ts';
 import { KEPT_VALUE } from '../../config/document/sensitive.ts';
@@ -134,12 +136,17 @@ export async function readDocument(
   }: { readonly format: DocumentFormat; readonly reveal?: boolean; readonly identity?: string },
 ): Promise<DocumentText & DocumentOrigin & { readonly isDecrypted: boolean }> {
   const prefix = keyPrefix(name);
-  const { entries, version } = await readPrefix(client, prefix);
-  const policies = await policiesOf(client);
+  const { entries: stored, version } = await readPrefix(client, prefix);
+  const loading = policiesOf(client);
+  const [entries, policies, shared] = await Promise.all([
+    withTypesOfBases(client, prefix, stored),
+    loading,
+    readSharedPatterns(client, [prefix], loading),
+  ]);
   const view = {
     format,
     shape: shapeOfPrefix(policies, prefix),
-    isMasked: documentMaskingOf(policies, reveal, identity !== undefined),
+    isMasked: documentMaskingOf([...policies, ...shared], reveal, identity !== undefined),
     isSecret: (key: string, text: string) => isSecretText(policies, key, text),
   };
   const shown: Entry[] = [];

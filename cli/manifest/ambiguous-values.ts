@@ -1,6 +1,7 @@
 /* Stops `apply` at an unquoted value such as `no` or `0644`, unless the layer has that value already. */
-import type { MemberChange } from '../../client/tooling/apply/members.ts';
+
 import { type Ambiguity, describeAmbiguity, storedJsonOf } from '../../config/document/unquoted.ts';
+import type { MemberChange } from '../../config/engine/environment.ts';
 import type { SchemaPolicy } from '../../config/schema/policy-schemas.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { writingRulesOf } from '../review/schemas.ts';

@@ -1,16 +1,11 @@
 /* Checks layers against their schemas with the validator of the nodes, but without a node. */
 import { Document } from '../../config/document/document.ts';
-import { flatten } from '../../config/document/flatten.ts';
-import { layerOf, READERS, read, treeOfMembers } from '../../config/engine/read.ts';
 import { Assertions } from '../../config/schema/assertions.ts';
 import { type BrokenRule, Evaluation, type Finding } from '../../config/schema/evaluator.ts';
-import { exactViolations } from '../../config/schema/exact-validation.ts';
-import type { SchemaPolicy } from '../../config/schema/policy-schemas.ts';
 import type { SchemaShape } from '../../config/schema/schema-shape.ts';
-import { Store } from '../../server/state/store.ts';
-import { keyViewOf } from '../../server/state/validate.ts';
 import { runToCompletion } from '../../server/state/work.ts';
 import type { Violation } from '../../src/wire/policy-ops.ts';
+import { stackViolationsOf, violationsOf } from '../review/environment-schemas.ts';
 import { schemaOf } from '../review/schemas.ts';
 import { basesOf, type LayerFile, locateKey } from './layer-files.ts';
 import type { Layer } from './manifest.ts';
@@ -60,26 +55,11 @@ export function mergedViolationsOf(
 ): Violation[] {
   const { prefix, schema } = layer.policy;
   if (layer.isPartial || schema === undefined) return [];
-  // Each token has been checked in its own layer, whose patterns may differ.
-  const policy = { prefix, schema, encrypt: ['*'] };
-  const { shape } = schemaOf({ ...policy, isStandard: true });
-  const stack = [...layer.bases, layer].map(({ prefix }) =>
-    layerOf(
-      prefix,
-      [...(valuesAt(prefix) ?? [])].map(([key, value]) => ({ key, value })),
-      shape,
-    ),
-  );
-  const merged = flatten(treeOfMembers(read(stack, READERS.render).document()));
-  return violationsOf(policy, new Map([...merged.values].map(([path, text]) => [prefix + path, text])));
-}
-
-function violationsOf(policy: SchemaPolicy, values: Values): Violation[] {
-  if (policy.schema === undefined) return [];
-  const store = new Store();
-  for (const [key, value] of values) store.put(key, value);
-  const change = { before: keyViewOf(new Store()), after: keyViewOf(store), keys: [...values.keys()] };
-  return runToCompletion(exactViolations({ ...policy, isStandard: true }, change));
+  const stack = [...layer.bases, layer].map(({ prefix }) => ({
+    prefix,
+    texts: valuesAt(prefix) ?? new Map(),
+  }));
+  return stackViolationsOf(prefix, schema, stack);
 }
 
 /** The first rule that a string breaks at a place in a layer, whatever the other members are. */

@@ -10,7 +10,7 @@ const COMMAND_GROUPS: readonly (readonly [title: string, names: readonly string[
   ['Basic commands', ['get', 'set', 'remove', 'list', 'watch', 'status', 'serve', 'lab', 'repl']],
   ['Keys and history', ['add', 'move', 'txn', 'edit', 'history', 'changes']],
   ['Safe changes', ['apply', 'policy', 'diff', 'promote', 'rollback', 'ui']],
-  ['Application configuration', ['env', 'render']],
+  ['Application configuration', ['show', 'env', 'render']],
   ['Coordination', ['lock', 'elect', 'register', 'services', 'lease']],
   ['Backup and migration', ['backup', 'restore', 'import', 'export', 'mirror']],
   ['Security', ['user', 'users', 'role', 'roles', 'access', 'whoami', 'reset-user', 'certs', 'secrets']],

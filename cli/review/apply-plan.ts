@@ -19,7 +19,7 @@ import { confirm } from './confirm.ts';
 import { printDiff, type Side, summarise } from './diff-output.ts';
 import type { ClusterPolicy } from './policies.ts';
 import { REVEAL_FLAG } from './sensitive.ts';
-import { findViolations, plannedWritesOf, rejectViolations } from './violations.ts';
+import { findPlanViolations, plannedWritesOf, rejectViolations } from './violations.ts';
 
 export const REVIEW_FLAGS = {
   ...MESSAGE_FLAG,
@@ -100,7 +100,7 @@ export async function applyPlan(
   const options = signal === undefined ? {} : { signal };
   const target = baseOf(sides.target.keys);
   const summary = `${quoteIfNeeded(target)}: ${summarise(plan.differences)}`;
-  await printDiff(command, invocation, client, policies, plan, [sides.target, sides.source]);
+  await printDiff(command, invocation, client, plan, [sides.target, sides.source]);
   // Print the warnings after the diff, so that a long diff cannot scroll them out of sight.
   const names = [...new Set([baseOf(sides.source.keys), target])]
     .map(name => quoteIfNeeded(name))
@@ -114,7 +114,7 @@ export async function applyPlan(
   findingPrinter(command)(findings);
   const id = isDryRun || approvedId !== undefined ? await plan.diffId(options) : undefined;
   if (approvedId !== undefined && approvedId !== id) return reportChangedDiff(command, invocation);
-  const violations = await findViolations(client, policies, plannedWritesOf(plan, target));
+  const violations = await findPlanViolations(client, policies, plannedWritesOf(plan, target));
   if (violations.length > 0) {
     const status = rejectViolations(command, violations);
     printNote(invocation, `${command}: to change the other keys, leave these out with --exclude`);

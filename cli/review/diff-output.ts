@@ -8,7 +8,7 @@ import type { Invocation } from '../program/command-spec.ts';
 import { colourise, formatCount, print, printError, quoteIfNeeded } from '../program/output.ts';
 import { diffLines, needsLineDiff } from './line-diff.ts';
 import { describeOutlines, unchanged } from './outline-diff.ts';
-import type { ClusterPolicy } from './policies.ts';
+import { maskingPoliciesOf } from './policies.ts';
 import { diffMaskingOf, MASK, type REVEAL_FLAG } from './sensitive.ts';
 
 /** One of the two states that a diff compares. */
@@ -26,26 +26,30 @@ export async function printDiff(
   command: string,
   invocation: Invocation<typeof REVEAL_FLAG>,
   client: Client,
-  policies: readonly ClusterPolicy[],
   { differences, leased }: Diff,
   [before, after]: readonly [Side, Side],
 ): Promise<void> {
   const { json, quiet, reveal } = invocation.flags;
   if (quiet) return;
-  const masking = diffMaskingOf(policies, reveal);
+  const masking = diffMaskingOf(
+    await maskingPoliciesOf(
+      client,
+      [before, after].map(({ keys }) => baseOf(keys)),
+    ),
+    reveal,
+  );
   // Mask both values if a policy marks the key as sensitive on either side.
   const isMasked = (path: string, change: TextChange) =>
     [before, after].some(({ keys }) => masking(baseOf(keys) + path, change.before, change.after));
   const present = baseOf((after.note === undefined ? after : before).keys);
   const read = async (path: string) => unchanged((await client.get(present + path)).value);
-  // Scripts get outlines as the keys that they are.
-  const described = process.stdout.isTTY && !json ? differences : [];
+  // With --json, scripts get outlines as the keys that they are.
+  const described = json ? [] : differences;
   const outlines = await describeOutlines(new Map(described.map(change => [change.path, change])), {
     read,
     isMasked,
   });
-  if (differences.length > 0 && !json)
-    await print(colourise('heading', `--- ${label(before)}\n+++ ${label(after)}`));
+  if (differences.length > 0 && !json) await print(formatHeading(before, after));
   for (const difference of differences) {
     const { type, path } = difference;
     const masked = isMasked(path, difference);
@@ -55,10 +59,21 @@ export async function printDiff(
       await print(formatDifference(difference, path || baseOf(after.keys), masked).join('\n'));
     else if (members.length > 0) await print(formatMembers(path, members).join('\n'));
   }
-  const [example] = leased;
+  reportLeased(
+    command,
+    leased.map(path => path || baseOf(after.keys)),
+  );
+}
+
+export function formatHeading(before: Side, after: Side): string {
+  return colourise('heading', `--- ${label(before)}\n+++ ${label(after)}`);
+}
+
+export function reportLeased(command: string, names: readonly string[]): void {
+  const [example] = names;
   if (example === undefined) return;
-  const name = quoteIfNeeded(example || baseOf(after.keys));
-  printError(`${command}: ${formatCount(leased.length, 'key')} left out because of a lease, such as ${name}`);
+  const count = formatCount(names.length, 'key');
+  printError(`${command}: ${count} left out because of a lease, such as ${quoteIfNeeded(example)}`);
 }
 
 /** Such as `2 added, 1 changed`. */

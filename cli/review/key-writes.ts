@@ -1,4 +1,4 @@
-/* The one way in which `set`, `txn`, `edit KEY` and the console write values. The linter rejects any other. */
+/* The one way in which `set`, `remove`, `txn`, `edit KEY` and the console write keys. The linter rejects any other. */
 
 import type { Client } from '../../client/client.ts';
 import type { ReplyTo } from '../../client/connection/call.ts';
@@ -8,7 +8,7 @@ import type { Finding } from '../../config/engine/findings.ts';
 import type { ExactFieldsOf, FieldsOf } from '../../src/wire/request-fields.ts';
 import { printingFailure, type RequestContext, sendRequest } from '../program/command-context.ts';
 
-type WriteOp = 'set' | 'txn';
+type WriteOp = 'set' | 'remove' | 'txn';
 
 /** Reviews a request, and then sends it unchanged. The findings are those of the branch that it has taken. */
 export async function writeKeys<Op extends WriteOp, Given extends string>(
@@ -29,11 +29,15 @@ export function reviewKeys<Op extends WriteOp>(
   fields: FieldsOf<Op>,
   options: KeyReview,
 ): Promise<BranchFindings> {
-  return reviewRequest(client, { ...fields, op }, options, async keys => {
-    // Loaded only here, since they would slow down every `set`.
-    const { readingPoliciesOf } = await import('./policies.ts');
-    const { writingRulesOf } = await import('./schemas.ts');
-    const policies = await readingPoliciesOf(client, [keys.reduce(commonPrefixOf)]);
-    return keys.filter(key => writingRulesOf(policies, `${key}/`).shape.types !== undefined);
+  // The modules for schemas are loaded only on demand, since they would slow down every `set`.
+  return reviewRequest(client, { ...fields, op }, options, {
+    async findTyped(keys) {
+      const { readingPoliciesOf } = await import('./policies.ts');
+      const { writingRulesOf } = await import('./schemas.ts');
+      const policies = await readingPoliciesOf(client, [keys.reduce(commonPrefixOf)]);
+      return keys.filter(key => writingRulesOf(policies, `${key}/`).shape.types !== undefined);
+    },
+    findViolations: async environments =>
+      environments.flatMap((await import('./environment-schemas.ts')).findNewViolations),
   });
 }

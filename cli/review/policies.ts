@@ -1,6 +1,7 @@
 import type { Client } from '../../client/client.ts';
 import type { Policy } from '../../client/config/policies.ts';
 import { ignoreUnsupported } from '../../client/errors.ts';
+import { readSharedPatterns } from '../../client/tooling/read/environment.ts';
 import { readPolicies } from '../../client/tooling/read/reader.ts';
 import { rootKeyOf } from '../../config/document/paths.ts';
 import { isInDocument } from '../../config/schema/document-validation.ts';
@@ -25,6 +26,15 @@ export async function readingPoliciesOf(
     [...new Set(prefixes)].map(prefix => readPolicies(client, rootKeyOf(prefix)).catch(ignoreUnsupported)),
   );
   return toClusterPolicies(lists.flatMap(list => list ?? []));
+}
+
+/** Those policies, and the patterns that a layer gets from the others of its chains. Use these to decide what is masked. */
+export async function maskingPoliciesOf(
+  client: Client,
+  prefixes: readonly string[],
+): Promise<ClusterPolicy[]> {
+  const near = readingPoliciesOf(client, prefixes);
+  return (await Promise.all([near, readSharedPatterns(client, prefixes, near)])).flat();
 }
 
 /** The policies that validate a write of one key: those of the outermost document with a schema that has the key. */

@@ -1,8 +1,9 @@
 import type { Client, HistoryEvent, Policy } from '../../client/client.ts';
+import { parseOnly } from '../../client/views/layer-names.ts';
 import { isSensitive } from '../../config/document/sensitive.ts';
 import { holdsLikelySecret, mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import type { Flags, Invocation } from '../program/command-spec.ts';
-import { policiesOf } from './policies.ts';
+import { maskingPoliciesOf } from './policies.ts';
 
 export const MASK = '(sensitive)';
 
@@ -33,11 +34,15 @@ export function documentMaskingOf(policies: readonly Policy[], reveals: boolean,
   return maskingOf(decrypts ? policies.map(({ encrypt: _, ...policy }) => policy) : policies);
 }
 
+/** For the keys that begin with the first argument of a command, and those of these bases. */
 export async function loadMasking(
-  { flags }: Invocation<typeof REVEAL_FLAG>,
+  { args, flags }: Invocation<typeof REVEAL_FLAG>,
   client: Client,
+  bases: readonly string[] = [],
 ): Promise<Masking> {
-  return maskingOf(flags.reveal ? [] : await policiesOf(client));
+  return maskingOf(
+    flags.reveal ? [] : await maskingPoliciesOf(client, [parseOnly(args[0] ?? '').prefix, ...bases]),
+  );
 }
 
 /** Masks the value of a change, and the previous one, if either is sensitive. */

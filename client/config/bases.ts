@@ -1,58 +1,66 @@
-/* Reads what lies below a layer. A base that the user may not read ends the chain, and so is not checked. */
+/* Finds the bases of layers in the store, and the layers over a base. A base key that the user may not read ends a chain. */
 
-import { baseKeyOf, chainOf, isBaseKey, layerOfBaseKey } from '../../config/document/base.ts';
+import { baseKeyOf, chainOf, layerAround, parseBase } from '../../config/document/base.ts';
 import { directoriesOf } from '../../config/document/outline.ts';
-import type { Version } from '../../config/engine/plan.ts';
+import type { Texts } from '../../config/engine/environment.ts';
+import { prefixesOverlap } from '../../src/wire/binary-key.ts';
+import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { ClientContext } from '../context/context.ts';
 import { ignoring } from '../errors.ts';
-import { type KeyState, readState } from '../keys/key-state.ts';
-import { readPermitted } from '../keys/surroundings.ts';
+import { readPermitted, textsOf } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
-import type { Entry } from '../results.ts';
-
-export type KeyedVersion = Version & { readonly key: string };
+import { mayBeLayer } from './layer-records.ts';
 
 export const ignoreUnreadable = ignoring('DENIED', 'BAD_REQUEST', 'COMPACTED');
 
-/** The base keys of the directories around a prefix, which is then a section of a layer. */
-export function readOuterBaseKeys(
-  context: ClientContext,
-  prefix: string,
-  options: CallOptions,
-): Promise<Entry[]> {
-  const directories = directoriesOf(prefix).filter(directory => directory !== prefix);
-  return readPermitted(context, directories.map(baseKeyOf), options);
+/** Resolves with some keys, among which are the base keys of these layers. */
+export type BaseKeyReader = (layers: readonly string[]) => Promise<Texts>;
+
+export function baseKeysIn(
+  context: Pick<ClientContext, 'request'>,
+  options: CallOptions = {},
+): BaseKeyReader {
+  return async layers =>
+    textsOf((await readPermitted(context, layers.map(baseKeyOf), options).catch(ignoreUnreadable)) ?? []);
 }
 
-/** The base keys among `known`, and what `readBase` finds in each base that they lead to. That includes its base key. */
-export async function followBases(
-  known: Iterable<KeyedVersion>,
-  readBase: (prefix: string) => Promise<Iterable<KeyedVersion>>,
-): Promise<Map<string, KeyedVersion>> {
-  const entries = new Map([...known].flatMap(entry => (isBaseKey(entry.key) ? [[entry.key, entry]] : [])));
-  const layers = [...entries.keys()].flatMap(key => layerOfBaseKey(key) ?? []);
-  for (const asked = new Set<string>(); ;) {
-    const bases = layers.flatMap(layer => chainOf(layer, key => entries.get(key)?.value).slice(0, -1));
-    const unread = [...new Set(bases)].filter(base => !asked.has(base));
-    if (unread.length === 0) return entries;
-    for (const base of unread) asked.add(base);
-    for (const found of await Promise.all(unread.map(readBase)))
-      for (const entry of found) entries.set(entry.key, entry);
+/** Each of these layers over its bases, lowest first. Each step down to a layer that is not among them takes one read. */
+export async function readChains(layers: readonly string[], read: BaseKeyReader): Promise<string[][]> {
+  const texts = new Map<string, string | undefined>();
+  for (;;) {
+    const chains = layers.map(layer => chainOf(layer, key => texts.get(key)));
+    const unread = new Set(chains.flatMap(([lowest = '']) => (texts.has(baseKeyOf(lowest)) ? [] : lowest)));
+    if (unread.size === 0) return chains;
+    const found = await read([...unread]);
+    for (const key of [...unread].map(baseKeyOf)) texts.set(key, found.get(key));
   }
 }
 
-/** The `baseEntries` of a target. Each step down a chain costs a round trip. */
-export function readBases(
-  context: ClientContext,
-  known: Iterable<KeyedVersion>,
-): Promise<Map<string, KeyedVersion>> {
-  return followBases(known, async base => (await readLayer(context, base, {}))?.entries.values() ?? []);
+/** The layer that a key or a prefix is in, if that layer has a base. */
+export async function readLayerAround(
+  name: string,
+  read: BaseKeyReader,
+): Promise<{ readonly layer: string; readonly base: string } | undefined> {
+  const texts = await read(directoriesOf(name));
+  const layer = layerAround(name, key => texts.get(key));
+  const base = layer && parseBase(layer, texts.get(baseKeyOf(layer)));
+  return layer === undefined || base === undefined ? undefined : { layer, base };
 }
 
-export function readLayer(
-  context: ClientContext,
-  prefix: string,
-  options: CallOptions,
-): Promise<KeyState | undefined> {
-  return readState(context, { keys: prefix, base: prefix }, options).catch(ignoreUnreadable);
+/**
+ * The chains of two or more layers that contain keys with one of these prefixes. A base does not know the layers over it,
+ * but `apply` gives each of those a partial policy. A layer without one, as from `mirror`, is found only around a prefix.
+ */
+export async function readChainsThrough(
+  prefixes: readonly string[],
+  policies: readonly ListedPolicy[],
+  read: BaseKeyReader,
+): Promise<string[][]> {
+  // The policies of the other layers only save the round trip for their base keys.
+  const known = policies.some(({ partial }) => partial)
+    ? policies.filter(mayBeLayer).map(({ prefix }) => prefix)
+    : [];
+  const chains = await readChains([...new Set([...known, ...prefixes.flatMap(directoriesOf)])], read);
+  const isNamed = (layer: string) => prefixes.some(prefix => prefixesOverlap(prefix, layer));
+  return chains.filter(chain => chain.length > 1 && chain.some(isNamed));
 }

@@ -1,12 +1,18 @@
 /* Where `apply` keeps the record of a layer, and what the other writers need to know from it. */
+
+import { baseKeyOf } from '../../config/document/base.ts';
 import type { PlanPolicy } from '../../config/engine/plan.ts';
 import { isObject, parseJson } from '../../src/wire/json.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { ClientContext } from '../context/context.ts';
 import { ignoring } from '../errors.ts';
 import type { CallOptions } from '../options.ts';
+import type { Entry } from '../results.ts';
 
 export const RECORD_PREFIX = '/.raftline-apply/';
+
+/** 48 bits. The digests detect accidents, and a record must fit in one revision with the data. */
+const DIGEST_CHARS = 8;
 
 /** Records are arranged like their layers, so that a role can cover those of one team or environment. */
 export function recordDirectoryOf(prefix: string): string {
@@ -45,27 +51,72 @@ export function mayBeApplied({ keepVersions }: ListedPolicy): boolean {
   return keepVersions !== undefined;
 }
 
+/** Whether a prefix may have a base, or be one. */
+export function mayBeLayer(policy: ListedPolicy): boolean {
+  return mayBeApplied(policy) || policy.partial === true;
+}
+
+/** How a record refers to a path or a value. */
+export function digestOf(text: string): string {
+  const hash = process.getBuiltinModule('node:crypto').createHash('sha256');
+  return hash.update(text).digest('base64url').slice(0, DIGEST_CHARS);
+}
+
+export interface RecordedPolicy extends PlanPolicy {
+  /** Set if the policy keeps versions like that of a layer, but no run of `apply` has written it. */
+  readonly isUnrecorded?: boolean;
+}
+
 /**
- * Adds `forbidden` to the policies of the layers without recipients, as far as the user may read their records. Only the
- * layers that may hold a key with one of these prefixes are looked up.
+ * Adds what the records of `apply` say to the policies of their layers, as far as the user may read them. Only the layers
+ * that may hold a key with one of these prefixes are looked up.
  */
-export function withForbiddenSecrets<Policy extends ListedPolicy>(
+export function withRecords<Policy extends ListedPolicy>(
   context: ClientContext,
   policies: readonly Policy[],
   prefixes: readonly string[],
   options: CallOptions = {},
-): Promise<(Policy & PlanPolicy)[]> {
+): Promise<(Policy & RecordedPolicy)[]> {
+  // The key of a record may be too long, and then no run has applied its prefix.
+  const ignoreUnreadable = ignoring('DENIED', 'BAD_REQUEST');
+  const get = (key: string) => context.request('get', { key }, options).catch(ignoreUnreadable);
   return Promise.all(
     policies.map(async policy => {
-      const { prefix, recipients } = policy;
+      const { prefix, recipients, partial } = policy;
       const overlaps = prefixes.some(other => other.startsWith(prefix) || prefix.startsWith(other));
-      if (recipients !== undefined || !mayBeApplied(policy) || !overlaps) return policy;
-      // The key of the record may be too long, and then no run has applied this prefix.
-      const provenance = await context
-        .request('get', { key: provenanceKeyOf(prefix) }, options)
-        .catch(ignoring('DENIED', 'BAD_REQUEST'));
+      if (!mayBeApplied(policy) || !overlaps) return policy;
+      // A record may be large, so it is read only where it decides something.
+      const [records, provenance, baseKey] = await Promise.all([
+        context
+          .request('range', { key: recordKeyOf(prefix), only: 'count' }, options)
+          .catch(ignoreUnreadable),
+        recipients === undefined ? get(provenanceKeyOf(prefix)) : undefined,
+        partial ? get(baseKeyOf(prefix)) : undefined,
+      ]);
+      if (records?.count === 0) return { ...policy, isUnrecorded: true };
       const forbidden = patternsIn(provenance?.value);
-      return forbidden === undefined ? policy : { ...policy, forbidden };
+      const hasLostBase = baseKey?.value === null && recordsBase(await get(recordKeyOf(prefix)));
+      return forbidden === undefined && !hasLostBase ? policy : { ...policy, forbidden, hasLostBase };
     }),
+  );
+}
+
+/** Whether the last run stored a base for the layer. A record lists it like a member, unless another command wrote that. */
+function recordsBase(record: Pick<Entry, 'value' | 'version'> | undefined): boolean {
+  const json = parseJson(record?.value ?? '');
+  const { members, version } = (isObject(json) ? json : {}) as Record<string, unknown>;
+  const base = digestOf(baseKeyOf(''));
+  return (
+    version === record?.version && Array.isArray(members) && members.some(member => member?.[0] === base)
+  );
+}
+
+/** For a change in several batches, one of which writes these base keys. */
+export function withRestoredBases<Policy extends PlanPolicy>(
+  policies: readonly Policy[],
+  baseKeys: ReadonlySet<string>,
+): Policy[] {
+  return policies.map(policy =>
+    policy.hasLostBase && baseKeys.has(baseKeyOf(policy.prefix)) ? { ...policy, hasLostBase: false } : policy,
   );
 }

@@ -12,7 +12,7 @@ import { type KeyState, readState } from '../keys/key-state.ts';
 import { readSurroundings } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
 import type { Entry } from '../results.ts';
-import { withForbiddenSecrets } from './layer-records.ts';
+import { withRecords } from './layer-records.ts';
 import { listPolicies, type Policy } from './policies.ts';
 
 export interface IdentityOption {
@@ -39,7 +39,7 @@ export async function loadWritePolicies(
   prefix: string,
   options: CallOptions = {},
 ): Promise<(Policy & PlanPolicy)[]> {
-  return withForbiddenSecrets(context, await loadPolicies(context, options), [prefix], options);
+  return withRecords(context, await loadPolicies(context, options), [prefix], options);
 }
 
 /** Reads all keys with a prefix at one revision. The targets of several prefixes share one list of policies. */

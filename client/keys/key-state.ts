@@ -54,8 +54,11 @@ export async function readState(
   context: ClientContext,
   scope: Scope,
   options: CallOptions,
+  rev?: number,
 ): Promise<KeyState> {
-  return new StateReader(scope).read(context, options);
+  const reader = new StateReader(scope);
+  reader.rev = rev;
+  return reader.read(context, options);
 }
 
 /**

@@ -8,26 +8,19 @@
 import { kindOfChange, verdictOf } from './findings/verdicts.ts';
 import type { Draft, Goal, Plan, Target, ValuesGoal, Write } from './planning/goals.ts';
 import { withGuards } from './planning/guards.ts';
-import { findChangedInheritance, Inheritance } from './planning/inheritance.ts';
+import { Inheritance, withInheritedTypes } from './planning/inheritance.ts';
 import { findListTails } from './planning/list-tails.ts';
 import { planMove } from './planning/move-keys.ts';
 import { findPatternProblems, PATTERN_SETTINGS } from './planning/pattern-rules.ts';
 import { planValues } from './planning/set-values.ts';
-import { keysAround, keysInBases, planKeys } from './planning/single-keys.ts';
+import { keysAround, planKeys } from './planning/single-keys.ts';
 import type { HiddenKey } from './planning/warnings.ts';
 import { applyRules } from './secrets/rules.ts';
 import { hasEncryptedPart } from './secrets.ts';
 
 export type { CopyGoal, EditGoal, ImportGoal, KeysGoal, PlanPolicy, Version } from './planning/goals.ts';
 export type { Goal, HiddenKey, Plan, Target, Write };
-export {
-  findChangedInheritance,
-  findListTails,
-  findPatternProblems,
-  keysAround,
-  keysInBases,
-  PATTERN_SETTINGS,
-};
+export { findListTails, findPatternProblems, keysAround, PATTERN_SETTINGS, withInheritedTypes };
 
 export function plan(target: Target, goal: Goal): Plan {
   const inherited = new Inheritance(target, 'values' in goal ? goal.values.keys() : []);

@@ -77,7 +77,7 @@ describe('the import rules of the source directories', () => {
         'config/document/outline.ts',
       ],
       ['client/config/a.ts', "import '../../config/engine/reading/a.ts';", 'config/engine/reading/a.ts'],
-      ['cli/review/a.ts', "import '../../config/engine/sixth.ts';", 'config/engine/sixth.ts'],
+      ['cli/review/a.ts', "import '../../config/engine/seventh.ts';", 'config/engine/seventh.ts'],
       ['client/lock.ts', "import { a } from '../cli/review/a.ts';", 'cli/review/a.ts'],
       ['client/connection/a.ts', "import '../views/a.ts';", 'client/views/a.ts'],
       ['client/config/a.ts', "import '../client.ts';", 'client/client.ts'],

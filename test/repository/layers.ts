@@ -89,9 +89,14 @@ const LAB_COMMANDS: readonly string[] = [
 ];
 
 /** The other files of the configuration engine are private. */
-const ENGINE_INTERFACE: readonly string[] = ['read', 'properties', 'plan', 'secrets', 'findings'].map(
-  name => `config/engine/${name}.ts`,
-);
+const ENGINE_INTERFACE: readonly string[] = [
+  'read',
+  'environment',
+  'properties',
+  'plan',
+  'secrets',
+  'findings',
+].map(name => `config/engine/${name}.ts`);
 
 /** The code that knows how outlines and ciphertext are stored. */
 const OUTLINES_AND_ENCRYPTION =

@@ -2,12 +2,13 @@
 import type { Change, Client } from '../../../client/client.ts';
 import { OUTSIDE_GIT } from '../../../client/tooling/apply/file-versions.ts';
 import type { NotSeen, ProvenanceConflict } from '../../../client/tooling/apply/layer-source.ts';
-import { BASE_PATH, countOf, type MemberChange } from '../../../client/tooling/apply/members.ts';
+import { BASE_PATH, countOf } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
 import { tokensOfStored } from '../../../client/tooling/apply/tokens.ts';
 import { isBaseKey } from '../../../config/document/base.ts';
 import { isJsonList } from '../../../config/document/json-members.ts';
 import { parentsOf } from '../../../config/document/paths.ts';
+import type { MemberChange } from '../../../config/engine/environment.ts';
 import { isOutline } from '../../../config/engine/read.ts';
 import type { LayerFile } from '../../manifest/layer-files.ts';
 import { warn } from '../../manifest/problems.ts';

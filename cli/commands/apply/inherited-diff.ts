@@ -1,11 +1,11 @@
 /* Prints what the readers of each layer get from a run, beyond what the layer's own lines show. */
+
 import type { Environment } from '../../../client/tooling/apply/environments.ts';
-import { type MemberChange, typedTextOf } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
+import { type MemberChange, typedTextOf } from '../../../config/engine/environment.ts';
 import type { Invocation } from '../../program/command-spec.ts';
 import { colourise, print, quoteIfNeeded } from '../../program/output.ts';
-import type { DiffMasking } from './diff-masking.ts';
-import { describeChange } from './layer-diff.ts';
+import { describeChange, isChangeMasked, type MemberMasking } from '../../review/members.ts';
 
 /** The changes that the same environments share. */
 interface Section {
@@ -17,12 +17,11 @@ export async function printInheritedDiff(
   { flags }: Invocation,
   environments: readonly Environment[],
   plans: readonly LayerPlan[],
-  masking: DiffMasking,
+  masking: MemberMasking,
 ): Promise<void> {
   for (const { heirs, changes } of sectionsOf(environments, plans)) {
     const layers = heirs.map(({ layer }) => layer.prefix);
-    const isMasked = masking.of([...new Set(heirs.flatMap(({ prefixes }) => prefixes))]);
-    const described = changes.map(change => describeChange(change, isMasked(change)));
+    const described = changes.map(change => describeChange(change, isChangeMasked(masking, layers, change)));
     const heading = colourise('heading', `=== inherited by ${layers.map(quoteIfNeeded).join(', ')}`);
     const output = flags.json
       ? described.map(({ fields }) => JSON.stringify({ type: 'inherited', layers, change: fields }))
@@ -52,9 +51,14 @@ function idOf({ path, before, after }: MemberChange): string {
   return JSON.stringify([path, typedTextOf(before), typedTextOf(after)]);
 }
 
-/** A layer's own line shows a change if it has the value that readers get afterwards. */
+/** A layer's own line shows a change if it has the value that readers get afterwards, or the JSON value around that. */
 function inheritedChangesOf({ layer, changes }: Environment, plans: readonly LayerPlan[]): MemberChange[] {
   const ownChanges = plans.find(plan => plan.layer.prefix === layer.prefix)?.changes.members ?? [];
   const shown = new Map(ownChanges.map(({ path, after }) => [path, typedTextOf(after)]));
-  return changes.filter(({ path, after }) => !shown.has(path) || shown.get(path) !== typedTextOf(after));
+  const wholeValues = new Set(ownChanges.flatMap(({ before, after }) => (after ?? before)?.ownKey ?? []));
+  return changes.filter(({ path, before, after }) =>
+    shown.has(path)
+      ? shown.get(path) !== typedTextOf(after) && after?.layer !== layer.prefix
+      : !wholeValues.has((after ?? before)?.key ?? ''),
+  );
 }

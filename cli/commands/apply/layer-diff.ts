@@ -1,11 +1,11 @@
 /* Prints what `apply` would change in a layer. */
-import type { Difference } from '../../../client/client.ts';
-import { BASE_PATH, countOf, type MemberChange } from '../../../client/tooling/apply/members.ts';
+
+import { countOf } from '../../../client/tooling/apply/members.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
 import type { Invocation } from '../../program/command-spec.ts';
 import { colourise, formatCount, print, quoteIfNeeded } from '../../program/output.ts';
 import { formatDifference } from '../../review/diff-output.ts';
-import type { DiffMasking } from './diff-masking.ts';
+import { describeChange, differenceOf, isChangeMasked, type MemberMasking } from '../../review/members.ts';
 import { hasFile, type SelectedPlan } from './selection.ts';
 
 /** False if at most the record of the layer changes. */
@@ -16,7 +16,7 @@ export function changesLayer({ layer, writes, changes }: LayerPlan): boolean {
 export async function printLayerDiff(
   { flags }: Invocation,
   plan: SelectedPlan,
-  masking: DiffMasking,
+  masking: MemberMasking,
 ): Promise<void> {
   if (!changesLayer(plan)) return;
   const { layer, changes } = plan;
@@ -38,9 +38,8 @@ export async function printLayerDiff(
         : formatDifference(difference, `(policy) ${setting}`, false),
     );
   }
-  const isMasked = masking.of([prefix]);
   for (const change of changes.members) {
-    const { fields, lines } = describeChange(change, isMasked(change));
+    const { fields, lines } = describeChange(change, isChangeMasked(masking, [prefix], change));
     show(fields, lines);
   }
   if (!hasFile(plan)) show({ type: 'pruned' }, ['- (record)']);
@@ -48,32 +47,6 @@ export async function printLayerDiff(
   else if (changes.members.length === 0 && plan.writes.length > 0)
     show({ type: 'restructured' }, ['~ (how the members are named or stored)']);
   await print(output.join('\n'));
-}
-
-/** The fields of a change for `--json`, and its lines otherwise. */
-export function describeChange(change: MemberChange, masked: boolean): { fields: object; lines: string[] } {
-  const difference = differenceOf(change);
-  const { type, path } = difference;
-  return {
-    fields: masked ? { type, path, masked } : difference,
-    lines: formatDifference(withTypes(difference, change), path, masked),
-  };
-}
-
-function differenceOf({ path, before, after }: MemberChange): Difference {
-  const type = before === undefined ? 'added' : after === undefined ? 'removed' : 'changed';
-  return {
-    type,
-    path: path === BASE_PATH ? '(base)' : path,
-    before: before?.text ?? null,
-    after: after?.text ?? null,
-  };
-}
-
-/** The string "80" and the number 80 have the same text. */
-function withTypes(difference: Difference, { before }: MemberChange): Difference {
-  if (difference.before !== difference.after) return difference;
-  return { ...difference, [before?.isString ? 'before' : 'after']: `${difference.before} (a string)` };
 }
 
 /** Such as `3 members and 1 policy of 2 layers`. */

@@ -1,5 +1,7 @@
 /* Compares the files of a run with the store, prints the diff, and looks for the reasons to stop. It writes nothing. */
+
 import type { Client } from '../../../client/client.ts';
+import type { ChangedEnvironment } from '../../../client/config/environments.ts';
 import { shrinkToFit } from '../../../client/tooling/apply/commit-layers.ts';
 import {
   compareEnvironments,
@@ -10,6 +12,7 @@ import { type LayerPlan, planLayers, stackOf } from '../../../client/tooling/app
 import { withoutRedundantDrift } from '../../../client/tooling/apply/redundant-overrides.ts';
 import { StoredLayers } from '../../../client/tooling/apply/stored-layers.ts';
 import { chainOf, layerOfBaseKey } from '../../../config/document/base.ts';
+import { sharedPatternsOf } from '../../../config/engine/environment.ts';
 import { loadJsonParser } from '../../formats/settings.ts';
 import { checkAmbiguousValues } from '../../manifest/ambiguous-values.ts';
 import { type LayerFile, locateKey } from '../../manifest/layer-files.ts';
@@ -17,14 +20,15 @@ import type { Layer, Manifest } from '../../manifest/manifest.ts';
 import { type Problems, warn } from '../../manifest/problems.ts';
 import { printNote } from '../../program/command-context.ts';
 import { findingPrinter } from '../../program/warnings.ts';
+import { type MemberMasking, memberMaskingOf } from '../../review/members.ts';
 import { toClusterPolicies } from '../../review/policies.ts';
-import { DiffMasking } from './diff-masking.ts';
 import { reviewDrift } from './drift.ts';
 import { describeFileWarnings } from './file-checks.ts';
 import type { ApplyInvocation } from './flags.ts';
 import { printInheritedDiff } from './inherited-diff.ts';
 import { printLayerDiff } from './layer-diff.ts';
 import { settleObjections } from './objections.ts';
+import { checkForeignSchemas, readMixedEnvironments, reviewChains } from './other-layers.ts';
 import { describeNewlyEncrypted } from './plain-secrets.ts';
 import type { GitSource } from './read-source.ts';
 import { describeRecipientChanges } from './recipients.ts';
@@ -68,14 +72,16 @@ export async function planAndReview(
     checkAmbiguousValues(layer, problems, { changes: changes.members, policies });
   checkSize(client, plans, problems);
   await checkOtherPolicies(client, plans, policies, problems);
-  const [environments] = await Promise.all([
+  const [environments, mixed] = await Promise.all([
     compareEnvironments(run),
+    readMixedEnvironments(run),
     checkUnselectedLayers(run, filePlans, problems),
   ]);
+  checkForeignSchemas(run, mixed, problems);
   problems.stopIfAny();
 
   if (!invocation.flags.quiet) {
-    const masking = maskingOf(run, environments);
+    const masking = maskingOf(run, environments, mixed);
     for (const plan of plans) await printLayerDiff(invocation, plan, masking);
     await printInheritedDiff(invocation, environments, plans, masking);
   }
@@ -86,6 +92,7 @@ export async function planAndReview(
     withoutRedundantDrift(plan, storedStacks.get(plan.layer.prefix), parseJson),
   );
   const objections = [
+    ...reviewChains(invocation, mixed),
     ...(await reviewStrayValues(invocation, run, environments, files)),
     ...(await reviewDrift(invocation, client, source, judged)),
   ];
@@ -96,18 +103,19 @@ export async function planAndReview(
 function maskingOf(
   { layers, plans, policies }: Run<Layer>,
   environments: readonly Environment[],
-): DiffMasking {
+  mixed: readonly ChangedEnvironment[],
+): MemberMasking {
   const storedTextOf = (key: string): string | undefined =>
     plans.find(({ layer }) => layer.prefix === layerOfBaseKey(key))?.texts.before.get(key);
-  return new DiffMasking(
-    [...policies, ...layers],
-    [
-      ...layers.map(stackOf),
-      ...environments.map(({ prefixes }) => prefixes),
-      // A pruned layer is neither in the manifest nor an environment.
-      ...plans.filter(({ layer }) => layer.removal).map(({ layer }) => chainOf(layer.prefix, storedTextOf)),
-    ],
-  );
+  const own = [...policies, ...layers.map(({ prefix, encrypt }) => ({ prefix, encrypt }))];
+  const chains = [
+    ...layers.map(stackOf),
+    ...environments.map(({ prefixes }) => prefixes),
+    ...mixed.map(({ after }) => after.map(({ prefix }) => prefix)),
+    // A pruned layer is neither in the manifest nor an environment.
+    ...plans.filter(({ layer }) => layer.removal).map(({ layer }) => chainOf(layer.prefix, storedTextOf)),
+  ];
+  return memberMaskingOf([...own, ...sharedPatternsOf(chains, own)]);
 }
 
 function printPlanWarnings(plans: readonly LayerPlan<LayerFile>[]): void {

@@ -6,9 +6,10 @@ import {
   requiredLayersOf,
 } from '../../../client/tooling/apply/commit-layers.ts';
 import type { Run } from '../../../client/tooling/apply/environments.ts';
-import { BASE_PATH, type Texts } from '../../../client/tooling/apply/members.ts';
+import { BASE_PATH } from '../../../client/tooling/apply/members.ts';
 import { type LayerPlan, stackOf } from '../../../client/tooling/apply/plan-layers.ts';
 import { unencryptedKeysOf } from '../../../client/tooling/apply/tokens.ts';
+import type { Texts } from '../../../config/engine/environment.ts';
 import { isLargeValue } from '../../../src/wire/fields.ts';
 import type { LayerFile } from '../../manifest/layer-files.ts';
 import type { Layer } from '../../manifest/manifest.ts';

@@ -4,15 +4,10 @@
  */
 import { existsSync, statSync } from 'node:fs';
 import type { Environment, Run } from '../../../client/tooling/apply/environments.ts';
-import {
-  BASE_PATH,
-  diffMembers,
-  flatMembersOf,
-  type LayerTexts,
-  type Texts,
-} from '../../../client/tooling/apply/members.ts';
+import { BASE_PATH, flatMembersOf } from '../../../client/tooling/apply/members.ts';
 import { baseKeyOf, formatBase } from '../../../config/document/base.ts';
 import { parentsOf } from '../../../config/document/paths.ts';
+import { diffMembers, type LayerTexts, type Texts } from '../../../config/engine/environment.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { formatTruncatedList } from '../../formats/tree.ts';
 import { type LayerFile, readLayerValues } from '../../manifest/layer-files.ts';

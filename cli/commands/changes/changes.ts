@@ -1,9 +1,13 @@
 import type { Client } from '../../../client/client.ts';
 import { LEASED_OMISSION_WARNING } from '../../../client/keys/history.ts';
 import type { Change, ChangesReply } from '../../../client/results.ts';
+import { findLayer } from '../../../client/tooling/read/environment.ts';
+import { readInheritedChanges } from '../../../client/tooling/read/inherited-changes.ts';
 import { startsInSkippedRevisions } from '../../../client/tooling/read/states.ts';
+import { parseOnly } from '../../../client/views/layer-names.ts';
 import { isInitialRevision } from '../../../src/wire/limits.ts';
 import { truncateText } from '../../../src/wire/text.ts';
+import { keyPrefix } from '../../options/prefix.ts';
 import { clientCommand, reportNoResult, sendRequest } from '../../program/command-context.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { formatCount, print, printError, printTable, quoteIfNeeded } from '../../program/output.ts';
@@ -16,8 +20,10 @@ const CONTEXT_CHARACTERS = 15;
 export const changes = clientCommand({
   name: 'changes',
   about: 'prints the audit log: what changed, when, and by whom',
-  usage: 'changes [PREFIX] [--since TIME | --from REV] [--reveal]',
-  details: `Prints one line per change under PREFIX, oldest first: time, user, revision, "set" or "remove", key, value, previous value and
+  usage: 'changes [[only:]PREFIX] [--since TIME | --from REV] [--reveal]',
+  details: `Reads the environment: for a layer, the changes of its bases are included unless the layer overrode them. With only:PREFIX, they are left out.
+
+Prints one line per change under PREFIX, oldest first: time, user, revision, "set" or "remove", key, value, previous value and
 message. Piped output is tab-separated. The user is empty if the client was not logged in or a lease expired. Users with all
 permissions also see changes of permissions and policies, and failed logins, whatever the PREFIX.
 
@@ -40,27 +46,45 @@ no changes.
   arity: [0, 1],
   isListing: () => true,
   async perform(invocation, { client, signal }) {
-    const [prefix = ''] = invocation.args;
+    const { prefix, isAlone } = parseOnly(invocation.args[0] ?? '');
     const { since, from, json, quiet } = invocation.flags;
     if (since !== undefined && from !== undefined)
       throw new UsageError('changes: --since and --from are mutually exclusive');
     const time = since === undefined ? undefined : new Date(parseTime(since) as number);
     const fields = { prefix, since: time?.toISOString(), from };
-    const isMasked = await loadMasking(invocation, client);
+    const layer = isAlone
+      ? undefined
+      : await findLayer(client, keyPrefix(prefix), time ?? (from && from - 1), { signal });
+    const inherited =
+      layer === undefined
+        ? undefined
+        : await readInheritedChanges(client, layer, prefix, { since: time, from, signal });
+    const isMasked = await loadMasking(invocation, client, [...(inherited?.bases.keys() ?? [])]);
+    let pending = inherited?.events ?? [];
     let changeCount = 0;
     let untimedCount = 0;
     let page: ChangesReply | undefined;
     do {
       const after: string | undefined = page?.next ?? undefined;
       page = await sendRequest({ client, signal }, 'changes', { ...fields, after });
-      if (after === undefined && !quiet) await warnIfCompacted(client, prefix, page, time, from);
+      if (after === undefined && !quiet) {
+        // The history of an environment is complete only as far back as that of each layer.
+        const [name, first] = [...(inherited?.bases ?? [])].reduce(
+          (latest, base) => (base[1].oldest.rev > latest[1].oldest.rev ? base : latest),
+          [prefix, page],
+        );
+        await warnIfCompacted(client, name, first, time, from);
+      }
       if (after === undefined && !quiet && page.omitsLeased)
         printError(`changes: ${LEASED_OMISSION_WARNING}`);
-      changeCount += page.changes.length;
-      untimedCount += page.changes.filter(change => change.time === undefined).length;
-      const shown = page.changes.map(change =>
-        change.type === 'access' ? change : maskChange(change, isMasked),
+      const lastRev = page.next === null ? Infinity : (page.changes.at(-1)?.rev ?? 0);
+      const merged = [...pending.filter(({ rev }) => rev <= lastRev), ...page.changes].sort(
+        (a, b) => a.rev - b.rev,
       );
+      pending = pending.filter(({ rev }) => rev > lastRev);
+      changeCount += merged.length;
+      untimedCount += merged.filter(change => change.time === undefined).length;
+      const shown = merged.map(change => (change.type === 'access' ? change : maskChange(change, isMasked)));
       if (json) for (const change of shown) await print(JSON.stringify(change));
       else
         await printTable(
@@ -72,7 +96,7 @@ no changes.
             'KEY',
             'VALUE',
             'BEFORE',
-            ...(page.changes.some(change => 'message' in change) ? ['MESSAGE'] : []),
+            ...(merged.some(change => 'message' in change) ? ['MESSAGE'] : []),
           ],
           shown.map(rowOf),
         );

@@ -1,11 +1,19 @@
+import type { Client } from '../../../client/client.ts';
 import { baseOf } from '../../../client/keys/key-selection.ts';
+import {
+  type EnvironmentQuery,
+  findLayer,
+  readEnvironment,
+} from '../../../client/tooling/read/environment.ts';
+import { parseOnly } from '../../../client/views/layer-names.ts';
+import { loadJsonParser } from '../../formats/settings.ts';
 import { describePast, PAST_FLAGS, resolvePast } from '../../options/past.ts';
 import { type CommandContext, clientCommand } from '../../program/command-context.ts';
 import { type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { errorPrefixOf, reportError } from '../../program/error-report.ts';
-import { printError, quoteIfNeeded } from '../../program/output.ts';
-import { printDiff } from '../../review/diff-output.ts';
-import { readingPoliciesOf } from '../../review/policies.ts';
+import { print, printError, quoteIfNeeded } from '../../program/output.ts';
+import { formatHeading, printDiff, reportLeased, type Side } from '../../review/diff-output.ts';
+import { compareShownMembers, describeChange } from '../../review/members.ts';
 import { REVEAL_FLAG } from '../../review/sensitive.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
 
@@ -22,8 +30,10 @@ const DIFF_FLAGS = {
 export const diff = clientCommand({
   name: 'diff',
   about: 'compares two prefixes, or a prefix with its past',
-  usage: 'diff PREFIX (OTHER | --rev REV | --at TIME) [--reveal]',
-  details: `Prints the keys that are added (+), removed (-) or changed (~) in OTHER compared with PREFIX, or in PREFIX since the earlier
+  usage: 'diff [only:]PREFIX ([only:]OTHER | --rev REV | --at TIME) [--reveal]',
+  details: `Reads the environment: a layer is merged over its bases, unless it is written only:PREFIX.
+
+Prints the values that are added (+), removed (-) or changed (~) in OTHER compared with PREFIX, or in PREFIX since the earlier
 revision or time. Multi-line values and long JSON values are compared line by line. Keys with a lease are left out. Without a
 trailing slash, /a means that key and all keys under it.
 
@@ -47,18 +57,67 @@ async function compare(
   invocation: Invocation<typeof DIFF_FLAGS>,
   { client, signal }: CommandContext,
 ): Promise<number> {
-  const when = await resolvePast('diff', invocation, client, invocation.args[0] ?? '');
-  if ((when === undefined) === (invocation.args.length === 1))
+  const names = invocation.args.map(parseOnly);
+  const prefixes = names.map(({ prefix }) => prefix);
+  const when = await resolvePast('diff', invocation, client, prefixes[0] ?? '');
+  if ((when === undefined) === (names.length === 1))
     throw new UsageError(`diff: give either a second prefix, or --rev or --at. Usage: ${diff.usage}`);
-  const [keys = '', other = keys] = await selectKeys('diff', client, invocation.args, when);
-  const result = await client.diff(keys, when ?? other, signal && { signal });
-  if (await areBothEmpty(client, keys, result)) {
-    const names = invocation.args.map(name => quoteIfNeeded(name)).join(' nor ');
-    printError(`diff: ${when === undefined ? `neither ${names} has any keys` : describeMissing(keys, when)}`);
-    return EXIT_TROUBLE;
-  }
-  const before = when === undefined ? { keys } : { keys, note: describePast(when) };
-  const policies = await readingPoliciesOf(client, [keys, other].map(baseOf));
-  await printDiff('diff', invocation, client, policies, result, [before, { keys: other }]);
-  return result.differences.length === 0 ? 0 : 1;
+  const selections = await selectKeys('diff', client, prefixes, when);
+  const [keys = '', other = keys] = selections;
+  const [layer, otherLayer] = await Promise.all(
+    selections.map((each, index) =>
+      names[index]?.isAlone ? undefined : findLayer(client, baseOf(each), when, { signal }),
+    ),
+  );
+  const sides = [
+    { keys, layer, when, signal, ...(when !== undefined && { note: describePast(when) }) },
+    { keys: other, layer: when === undefined ? otherLayer : layer, signal },
+  ] as const;
+  const count = await (sides.some(side => side.layer !== undefined) ? compareMembers : compareKeys)(
+    invocation,
+    client,
+    sides,
+  );
+  if (count !== undefined) return count === 0 ? 0 : 1;
+  const both = prefixes.map(name => quoteIfNeeded(name)).join(' nor ');
+  printError(`diff: ${when === undefined ? `neither ${both} has any keys` : describeMissing(keys, when)}`);
+  return EXIT_TROUBLE;
+}
+
+type ComparedSide = Side & Omit<EnvironmentQuery, 'parseJson'>;
+
+/** Prints the differences, and resolves with their number. Undefined if both sides are empty. */
+async function compareKeys(
+  invocation: Invocation<typeof DIFF_FLAGS>,
+  client: Client,
+  [before, after]: readonly [ComparedSide, ComparedSide],
+): Promise<number | undefined> {
+  const result = await client.diff(before.keys, before.when ?? after.keys, { signal: before.signal });
+  if (await areBothEmpty(client, before.keys, result)) return undefined;
+  await printDiff('diff', invocation, client, result, [before, after]);
+  return result.differences.length;
+}
+
+/** The same for the members that applications get, which may come from any layer. */
+async function compareMembers(
+  { flags }: Invocation<typeof DIFF_FLAGS>,
+  client: Client,
+  sides: readonly [ComparedSide, ComparedSide],
+): Promise<number | undefined> {
+  const parseJson = await loadJsonParser();
+  const read = ({ note: _, ...query }: ComparedSide) => readEnvironment(client, { ...query, parseJson });
+  const [before, after] = await Promise.all([read(sides[0]), read(sides[1])]);
+  const leased = [...new Set([...before.leased, ...after.leased])];
+  if (before.members.size + after.members.size + leased.length === 0) return undefined;
+  const changes = await compareShownMembers(client, before, after, flags.reveal);
+  if (flags.quiet) return changes.length;
+  const described = changes.map(change =>
+    describeChange(change, change.isMasked, change.path || baseOf(sides[1].keys)),
+  );
+  const output = flags.json
+    ? described.map(({ fields }) => JSON.stringify(fields))
+    : [formatHeading(...sides), ...described.flatMap(({ lines }) => lines)];
+  if (changes.length > 0) await print(output.join('\n'));
+  reportLeased('diff', leased);
+  return changes.length;
 }

@@ -1,6 +1,7 @@
 import type { ReviewablePlan } from '../../../client/client.ts';
-import { planPromote } from '../../../client/config/promote-and-rollback.ts';
+import { planPromote } from '../../../client/config/promote.ts';
 import { baseOf } from '../../../client/keys/key-selection.ts';
+import { parseOnly } from '../../../client/views/layer-names.ts';
 import { truncateText } from '../../../src/wire/text.ts';
 import { clientCommand } from '../../program/command-context.ts';
 import { printError } from '../../program/output.ts';
@@ -13,8 +14,10 @@ export const promote = clientCommand({
   name: 'promote',
   hasSession: true,
   about: 'copies the keys of one prefix to another, in one revision',
-  usage: 'promote PREFIX TO [--exclude PATTERN] [--prune] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
-  details: `Writes the keys whose values differ.
+  usage:
+    'promote [only:]PREFIX TO [--exclude PATTERN] [--prune] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
+  details: `Writes the keys whose values differ. A layer with a base can be promoted to a layer with the same base, or without --prune to that
+base itself. With only:PREFIX, its keys are copied to any prefix, without the values that it inherits.
 
 ${PLAN_HELP}
 
@@ -27,12 +30,14 @@ ${PLAN_HELP}
   arity: [2, 2],
   async perform(invocation, context) {
     const { client } = context;
-    const [from = '', to = ''] = await selectKeys('promote', client, invocation.args);
+    const { prefix, isAlone } = parseOnly(invocation.args[0] ?? '');
+    const args = [prefix, parseOnly(invocation.args[1] ?? '').prefix];
+    const [from = '', to = ''] = await selectKeys('promote', client, args);
     const options = {
-      ...planOptionsOf('promote', invocation, context),
+      ...planOptionsOf('promote', { ...invocation, args }, context),
       prune: invocation.flags.prune === true,
     };
-    const planned = await planPromote(client, from, to, options);
+    const planned = await planPromote(client, from, to, options, isAlone);
     const policies = await policiesOf(client);
     await warnOfLostMasks(policies, planned.plan, baseOf(from), baseOf(to));
     return applyPlan('promote', invocation, context, planned, policies, {

@@ -1,13 +1,18 @@
-import { ClientError } from '../../../client/client.ts';
+import { type Client, ClientError, type KeySelection } from '../../../client/client.ts';
 import type { PlanWithFindings } from '../../../client/config/change-plan.ts';
-import { planRollback } from '../../../client/config/promote-and-rollback.ts';
-import { parseOnly } from '../../../client/views/layer-names.ts';
+import { IncompleteRollback, planRollback, type RollbackStep } from '../../../client/config/rollback.ts';
+import { ignoring } from '../../../client/errors.ts';
+import { baseOf } from '../../../client/keys/key-selection.ts';
+import { findLayer, readEnvironment } from '../../../client/tooling/read/environment.ts';
+import { ONLY_MARK, parseOnly } from '../../../client/views/layer-names.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
+import { escapeInvisible } from '../../../src/wire/text.ts';
+import { loadJsonParser } from '../../formats/settings.ts';
 import { describePast, PAST_FLAGS, resolvePast } from '../../options/past.ts';
 import { clientCommand, reportNoResult } from '../../program/command-context.ts';
-import { UsageError } from '../../program/command-spec.ts';
+import { type Invocation, UsageError } from '../../program/command-spec.ts';
 import { errorPrefixOf, reportError } from '../../program/error-report.ts';
-import { printError } from '../../program/output.ts';
+import { printError, writeToStandardError } from '../../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from '../../review/apply-plan.ts';
 import { policiesOf } from '../../review/policies.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
@@ -23,8 +28,8 @@ same way. If the history no longer has a key at that point, nothing is written a
 --keep-versions retains that history longer. To select a version by time, use the exact time that "changes" shows at a
 terminal or with --json.
 
-The rollback of a layer or its section stops if a revision that it undoes also changed a value that it would inherit, and
-that value still differs. It then names the rollback that undoes both. With only:PREFIX, the prefix goes back alone.
+A rollback changes stored keys, and is judged by the environments. It stops if applications would not get their earlier values
+because another layer has changed too, and prints the commands that restore those. With only:PREFIX, the prefix goes back alone.
 
 ${PLAN_HELP}
 
@@ -44,6 +49,7 @@ ${PLAN_HELP}
       const options = planOptionsOf('rollback', { ...invocation, args: [prefix] }, context);
       planned = await planRollback(client, keys, when, options, isAlone);
     } catch (error) {
+      if (error instanceof IncompleteRollback) return reportWays(error, when, invocation);
       const patterns = error instanceof ClientError ? error.failure.exclude : undefined;
       // Do not suggest an `--exclude` that matches every key, since it would leave nothing to roll back.
       if (!Array.isArray(patterns) || patterns.includes('') || patterns.includes('*')) throw error;
@@ -53,7 +59,9 @@ ${PLAN_HELP}
       );
       return status;
     }
-    if (invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, planned.plan)))
+    const isMissing =
+      invocation.flags.exclude === undefined && (await areBothEmpty(client, keys, planned.plan));
+    if (isMissing && (isAlone || !(await isInherited(client, keys))))
       return reportNoResult(invocation, `rollback: ${describeMissing(keys, when)}`);
     return applyPlan('rollback', invocation, context, planned, await policiesOf(client), {
       target: { keys },
@@ -62,3 +70,46 @@ ${PLAN_HELP}
     });
   },
 });
+
+/** Whether the environment has values in a selection without keys. */
+async function isInherited(client: Client, keys: KeySelection): Promise<boolean> {
+  const layer = await findLayer(client, baseOf(keys));
+  if (layer === undefined) return false;
+  const query = { keys, layer, parseJson: await loadJsonParser() };
+  const environment = await readEnvironment(client, query).catch(ignoring('DENIED', 'KEY_NOT_FOUND'));
+  return Boolean(environment?.members.size);
+}
+
+/** Prints each way on as a line that can be pasted, and returns the exit status of a refusal. */
+function reportWays(
+  { problem, ways, alone }: IncompleteRollback,
+  when: number | Date,
+  { flags }: Invocation<typeof PLAN_FLAGS>,
+): number {
+  const commandOf = ({ keys, isAlone, exclude, includesEncrypted }: RollbackStep) => {
+    const words = [
+      (isAlone ? ONLY_MARK : '') + baseOf(keys),
+      // A relative time would mean another moment by then.
+      ...(typeof when === 'number' ? ['--rev', String(when)] : ['--at', when.toISOString()]),
+      ...exclude.flatMap(pattern => ['--exclude', pattern]),
+      ...(includesEncrypted ? ['--include-encrypted'] : []),
+      ...(flags.identity ?? []).flatMap(file => ['--identity', file]),
+      ...(flags.address === undefined ? [] : ['--address', flags.address]),
+      ...(flags['dry-run'] ? ['--dry-run'] : []),
+    ];
+    return `raftline rollback ${words.map(word => quoteForShell(word)).join(' ')}`;
+  };
+  const offer = (purpose: string, steps: readonly RollbackStep[]) =>
+    writeToStandardError(`${purpose}:\n  ${escapeInvisible(steps.map(commandOf).join(' && '))}\n`);
+  printError(`rollback: ${problem}; nothing was written`);
+  for (const steps of ways) offer(describeWay(steps, ways.length > 1), steps);
+  if (alone !== undefined) offer('To leave the other layers as they are', [alone]);
+  return 2;
+}
+
+function describeWay(steps: readonly RollbackStep[], hasAlternative: boolean): string {
+  if (steps.length > 1) return 'To restore those values layer by layer';
+  return hasAlternative
+    ? 'To restore them in one revision, with all else in this prefix'
+    : 'To restore those values';
+}

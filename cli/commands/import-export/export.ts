@@ -5,7 +5,8 @@ import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { hasCode } from '../../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../../client/keys/history.ts';
 import { decryptEach } from '../../../client/tooling/secrets/secret-keys.ts';
-import { copyBaseKey } from '../../../config/document/base.ts';
+import { chainOf, copyBaseKey } from '../../../config/document/base.ts';
+import { sharedPatternsOf } from '../../../config/engine/environment.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
 import { findingsOfKey } from '../../../config/engine/read.ts';
 import { isSecretText, mayHoldCiphertext } from '../../../config/engine/secrets.ts';
@@ -35,7 +36,7 @@ import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
 import { formatLocalTime } from '../../program/times.ts';
 import { findingPrinter } from '../../program/warnings.ts';
 import { escapeNonAscii } from '../../program/windows.ts';
-import { type ClusterPolicy, readingPoliciesOf } from '../../review/policies.ts';
+import { type ClusterPolicy, maskingPoliciesOf } from '../../review/policies.ts';
 import { shapeOfPrefix } from '../../review/schemas.ts';
 import { documentMaskingOf, maskingOf, REVEAL_FLAG } from '../../review/sensitive.ts';
 import { isDetectedAsSettings } from './input-layout.ts';
@@ -82,7 +83,7 @@ const exportFromCluster = clientCommand({
   about: 'prints keys as JSON lines or as one document, or writes each to a file',
   usage:
     'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] [--base64] | --format FORMAT [--reveal] | --to DIRECTORY [--bytes] [--prune]]',
-  details: `Prints JSON lines for jq or raftline import. Keys are read in pages, so later pages may reflect concurrent writes; for a
+  details: `Reads stored keys. Prints JSON lines for jq or raftline import. Keys are read in pages, so later pages may reflect concurrent writes; for a
 consistent snapshot, use raftline backup. Keys with a lease are omitted, because their copies would never expire, and their number
 is printed on standard error.
 
@@ -117,7 +118,7 @@ To copy keys between environments, use raftline promote. To undo changes, use ra
   async perform(invocation, { client, signal }) {
     const options = { signal, ...WITH_OUTLINES };
     const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
-    const readPolicies = () => readingPoliciesOf(client, [keyPrefix(invocation.args[0] ?? '')]);
+    const readPolicies = () => maskingPoliciesOf(client, [keyPrefix(invocation.args[0] ?? '')]);
     async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
       if (invocation.flags.format === undefined) yield* client.list(prefix, { values: true, ...options });
       else yield* (await readPrefix(client, prefix)).entries;
@@ -157,7 +158,9 @@ async function exportFromBackup(file: string, invocation: ExportInvocation): Pro
       yield { key, ...entry };
     }
   }
-  return exportAll(invocation, read, async () => state.policies.all());
+  const policies = state.policies.all();
+  const chains = policies.map(({ prefix }) => chainOf(prefix, key => state.get(key)?.value));
+  return exportAll(invocation, read, async () => [...policies, ...sharedPatternsOf(chains, policies)]);
 }
 
 /** Yields the entries under a prefix, in key order. */

@@ -30,10 +30,10 @@ import { type FindingPrinter, findingPrinter } from '../../program/warnings.ts';
 import { checkDiffId, reportChangedDiff } from '../../review/apply-plan.ts';
 import { formatMembers } from '../../review/diff-output.ts';
 import { describeOutlines, unchanged } from '../../review/outline-diff.ts';
-import { policiesOf, toClusterPolicies } from '../../review/policies.ts';
+import { maskingPoliciesOf, toClusterPolicies } from '../../review/policies.ts';
 import { writingRulesOf } from '../../review/schemas.ts';
 import { diffMaskingOf, MASK, type Masking, REVEAL_FLAG } from '../../review/sensitive.ts';
-import { findViolations, rejectViolations } from '../../review/violations.ts';
+import { findPlanViolations, rejectViolations } from '../../review/violations.ts';
 import { FORMATS, type Format } from './input-layout.ts';
 import { type KeySource, openSource } from './key-sources.ts';
 import { keysToWrite, type SourceScan, scanSource } from './source-scan.ts';
@@ -208,7 +208,7 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
   if (source.warnings.size > 0) progress.end();
   if (isFirst)
     for (const warning of source.warnings) printNote(invocation, `import: ${source.name}: ${warning}`);
-  const violations = await findViolations(
+  const violations = await findPlanViolations(
     client,
     toClusterPolicies(await importer.policies()),
     plan.results(),
@@ -398,7 +398,10 @@ async function previewPlan(
   total: number,
 ): Promise<number> {
   const { compare, json, quiet } = invocation.flags;
-  const isMasked = diffMaskingOf(await policiesOf(client), invocation.flags.reveal);
+  const isMasked = diffMaskingOf(
+    await maskingPoliciesOf(client, [source.prefix ?? '']),
+    invocation.flags.reveal,
+  );
   // Scripts get outlines as the keys that they are. So does an import in batches, which may not fit in memory.
   const showsMembers = process.stdout.isTTY && !json && !quiet && plan.isOneRevision;
   // A configuration file fits in memory.

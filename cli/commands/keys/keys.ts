@@ -72,8 +72,9 @@ export const get = clientCommand({
   name: 'get',
   about: 'prints the value of a key',
   usage: 'get KEY [--raw | --bytes] [--default VALUE] [--rev REV | --stale] [--identity FILE]',
-  details: `Prints the value and a newline. If the key does not exist, prints nothing and exits with 1, or with --default prints that
-VALUE and exits with 0. An unreachable cluster is an error even with --default.
+  details: `Reads stored keys. Prints the value and a newline. If the key does not exist, prints nothing and exits with 1, or with --default
+prints that VALUE and exits with 0. An unreachable cluster is an error even with --default, and so is a key that a layer
+inherits from its base: read that with raftline show.
 
 A binary value is printed as a data URL, unless you pass --bytes.
 
@@ -110,6 +111,14 @@ A binary value is printed as a data URL, unless you pass --bytes.
     const entry = identity === undefined ? stored : await decryptEntry(identity, key, stored);
     if (entry.value !== stored.value) findingPrinter('get')(standardOutputCheck()([key]));
     if (json && !printsReply) await print(JSON.stringify(entry));
+    const base = entry.value === null ? await findBaseWith(key, { rev, stale }, context) : undefined;
+    if (base !== undefined) {
+      const advice = `read it with raftline show ${quoteForShell(key)}`;
+      printError(
+        `get ${quoteIfNeeded(key)}: the key is not stored, but inherited from ${quoteIfNeeded(base)}; ${advice}`,
+      );
+      return 1;
+    }
     const value = entry.value ?? fallback;
     if (value === undefined) {
       const notFoundMessage =
@@ -126,6 +135,16 @@ A binary value is printed as a data URL, unless you pass --bytes.
     return 0;
   },
 });
+
+/** The base from which applications get a key that its layer lacks. Neither "no such key" nor a default is then true. */
+async function findBaseWith(
+  key: string,
+  { rev, stale }: { readonly rev: number | undefined; readonly stale: boolean | undefined },
+  { client, signal }: CommandContext,
+): Promise<string | undefined> {
+  const { findInheritedSource } = await import('../../../client/tooling/read/environment.ts');
+  return findInheritedSource(client, key, { rev, read: readMode(stale), signal });
+}
 
 /**
  * A hint for a missing key: users often omit the leading slash or name a directory. Empty if there is no similar key
@@ -227,9 +246,10 @@ docs/reference/documents.md).
     });
     const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
     await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${reply.mod}${ttlNote}`);
-    findingPrinter('set')(
-      findings.filter(({ code }) => !(invocation.flags.bytes && code === 'secret-newline')),
-    );
+    findingPrinter(
+      'set',
+      invocation.flags.quiet,
+    )(findings.filter(({ code }) => !(invocation.flags.bytes && code === 'secret-newline')));
     return 0;
   },
 });
@@ -322,8 +342,8 @@ needs --window.
 export const remove = clientCommand({
   name: 'remove',
   about: 'removes a key, or all keys with a prefix',
-  usage: 'remove KEY [--prefix [--yes]]',
-  details: `Exits with 1 when there was nothing to remove.
+  usage: 'remove KEY [--prefix] [--yes]',
+  details: `Exits with 1 when there was nothing to remove. Without --yes, a removal is refused if an environment would no longer meet its schema.
 
 With --prefix, asks for confirmation at a terminal if more than ${MAX_UNCONFIRMED_REMOVALS} keys match. Scripts are not
 asked, but a prefix such as "" or "/" requires --yes, because it may come from an unset variable. A prefix that ends in a
@@ -333,7 +353,7 @@ prefix in a txn.
   raftline remove /app/ --prefix     everything that begins with /app/`,
   flags: {
     prefix: { type: 'boolean', about: 'remove every key that begins with KEY' },
-    yes: { type: 'boolean', about: 'do not ask for confirmation' },
+    yes: { type: 'boolean', about: 'do not ask for confirmation, or check the schemas of environments' },
     ...MESSAGE_FLAG,
   },
   arity: [1, 1],
@@ -343,10 +363,8 @@ prefix in a txn.
     if (prefix) await printingFailure(context, checkWholeName(context.client, key));
     if (prefix && !yes && !(await confirmPrefixRemoval(key, context)))
       return reportNoResult(invocation, 'remove: nothing was removed');
-    const reply = await sendRequest(context, 'remove', {
-      ...(prefix ? { prefix: key } : { key }),
-      ...messageOf(invocation),
-    });
+    const fields = { ...(prefix ? { prefix: key } : { key }), ...messageOf(invocation) };
+    const { reply } = await writeKeys(context, 'remove', fields, { kind: 'set', isConfirmed: yes });
     if (reply.removed === 0) {
       const { client } = context;
       const reason = prefix
@@ -393,7 +411,7 @@ export const list = clientCommand({
   name: 'list',
   about: 'lists keys in order',
   usage: 'list [PREFIX] [--depth N] [--values] [--stale]',
-  details: `Prints one key per line, and with --values a tab and the value. A key or value is printed as a JSON string if it is empty,
+  details: `Reads stored keys. Prints one key per line, and with --values a tab and the value. A key or value is printed as a JSON string if it is empty,
 contains control characters such as a newline, starts or ends with a space, or starts with a quote; everything else is printed
 verbatim. With --depth, deeper keys are collapsed into their directory, which ends in /. With --json, prints one line per page.
 Outlines, the keys that record the types of a document, are listed only without a PREFIX.
@@ -502,7 +520,7 @@ result as a line of JSON. Exits with 1 if a condition failed. Each branch is che
       if (!reply.succeeded)
         printError(`txn at ${context.client.address}: the conditions do not hold${outcome}`);
     }
-    findingPrinter('txn')(findings);
+    findingPrinter('txn', invocation.flags.quiet)(findings);
     return reply.succeeded ? 0 : 1;
   },
 });

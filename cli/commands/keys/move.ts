@@ -15,7 +15,7 @@ import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
 import { findingPrinter } from '../../program/warnings.ts';
 import { describeUnprotected } from '../../review/lost-protection.ts';
 import { policiesOf } from '../../review/policies.ts';
-import { findViolations, type PlannedWrite, rejectViolations } from '../../review/violations.ts';
+import { findPlanViolations, type PlannedWrite, rejectViolations } from '../../review/violations.ts';
 
 export const move = clientCommand({
   name: 'move',
@@ -59,7 +59,7 @@ are never touched. If an application keeps writing the old names, those keys are
     }
     const findings = await mover.review();
     const policies = await policiesOf(client);
-    const violations = await findViolations(client, policies, plannedWritesOf(mover));
+    const violations = await findPlanViolations(client, policies, plannedWritesOf(mover));
     if (violations.length > 0) return rejectViolations('move', violations);
     const loss = await describeUnprotected(
       { prefix: from, policies },

@@ -68,7 +68,7 @@ export const mirror = clientCommand({
   staysConnected: true,
   about: 'copies a prefix into another cluster, and follows its changes',
   usage: 'mirror PREFIX --to ADDRESS [--as PREFIX] [--status | --compare]',
-  details: `Copies all keys under PREFIX, then replicates each change, including removals, until Ctrl-C. It waits out an outage of either
+  details: `Reads stored keys. Copies all keys under PREFIX, then replicates each change, including removals, until Ctrl-C. It waits out an outage of either
 cluster and resumes from its saved position, so it can be restarted at any time. If the source has compacted the missed history, the
 mirror compares all keys and writes the differences. docs/guides/mirroring.md says when it needs --overwrite.
 

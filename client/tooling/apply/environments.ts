@@ -1,6 +1,5 @@
 /* What a run changes in each environment, which is a layer as its readers get it: merged over its bases. */
 
-import { parseBase } from '../../../config/document/base.ts';
 import type { JsonParser } from '../../../config/document/tree.ts';
 import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
 import { type LayerPlan, stackOf, type WantedLayer } from './plan-layers.ts';
@@ -38,16 +37,18 @@ export async function compareEnvironments<Layer extends DeclaredLayer>(
   if (written.length === 0) return [];
   const isAffected = (prefixes: readonly string[]): boolean =>
     prefixes.length > 1 && written.some(({ layer }) => prefixes.includes(layer.prefix));
-  const [oldStackOf, nextStackOf] = [stackReaderOf(run, 'before'), stackReaderOf(run, 'after')];
+  const names = layers.map(({ prefix }) => prefix);
+  const chainsAt = (moment: Moment) => stored.readChains(names, moment, prefix => impliedBaseOf(run, prefix));
+  // The store usually has the bases of the manifest. Then reading them now saves a round trip.
+  const declared = layers.map(stackOf).filter(isAffected).flat();
+  const [oldChains, nextChains] = await Promise.all([
+    chainsAt('before'),
+    chainsAt('after'),
+    stored.readStack([...new Set(declared)], 'before'),
+  ]);
 
-  async function read(layer: Layer): Promise<StoredEnvironment<Layer> | undefined> {
-    // The store usually has the bases of the manifest. Then this saves a round trip for each of them.
-    const declared = isAffected(stackOf(layer)) ? stackOf(layer) : [];
-    const [, old, next] = await Promise.all([
-      stored.readStack(declared, 'before'),
-      oldStackOf(layer.prefix),
-      nextStackOf(layer.prefix),
-    ]);
+  async function read(layer: Layer, index: number): Promise<StoredEnvironment<Layer> | undefined> {
+    const [old = [], next = []] = [oldChains[index], nextChains[index]];
     const prefixes = [...new Set([...old, ...next])];
     if (!isAffected(prefixes)) return undefined;
     const [before, after] = await Promise.all([
@@ -63,24 +64,6 @@ export async function compareEnvironments<Layer extends DeclaredLayer>(
     written.map(({ layer, texts, changes }) => ({ prefix: layer.prefix, texts, changes: changes.members })),
     parseJson,
   );
-}
-
-/** Finds a layer's stack with the bases that the store gives it, lowest first. A cycle ends where it would repeat. */
-function stackReaderOf(run: Run, moment: Moment): (prefix: string) => Promise<string[]> {
-  const bases = new Map<string, Promise<string | undefined>>();
-  async function readBase(prefix: string): Promise<string | undefined> {
-    const text = await run.stored.readBaseText(prefix, moment);
-    return text === undefined ? impliedBaseOf(run, prefix) : parseBase(prefix, text);
-  }
-  return async prefix => {
-    const stack: string[] = [];
-    let next: string | undefined = prefix;
-    while (next !== undefined && !stack.includes(next)) {
-      stack.unshift(next);
-      next = await bases.getOrInsertComputed(next, readBase);
-    }
-    return stack;
-  };
 }
 
 /**

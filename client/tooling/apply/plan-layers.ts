@@ -3,6 +3,7 @@
 import { baseKeyOf, formatBase, isBaseKey } from '../../../config/document/base.ts';
 import { EMPTY_OUTLINE, outlineKeyOf } from '../../../config/document/outline.ts';
 import type { JsonParser } from '../../../config/document/tree.ts';
+import type { FlatMembers, Texts } from '../../../config/engine/environment.ts';
 import type { Plan, Target, Version, Write } from '../../../config/engine/plan.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
@@ -17,12 +18,10 @@ import { LayerSource, type ProvenanceConflict } from './layer-source.ts';
 import {
   BASE_PATH,
   changesBetween,
-  type FlatMembers,
   flatMembersOf,
   flatSettingsOf,
   type LayerChanges,
   type LayerState,
-  type Texts,
 } from './members.ts';
 import { type Provenance, parseProvenance, provenanceWritesOf } from './provenance.ts';
 import { driftOf, extraKeysOf, isRecorded, recordWriteOf, unrecordedRolesOf } from './record.ts';

@@ -4,26 +4,20 @@
  * It is a key outside the layer. Inside, readers would see it, and a `rollback`, `promote` or `remove` of the layer would
  * change the record together with the data. It holds only digests of what the files hold, where a secret is ciphertext.
  */
-import { createHash } from 'node:crypto';
+
 import { isDeepStrictEqual } from 'node:util';
-import type { Write } from '../../../config/engine/plan.ts';
-import { isObject, parseJson } from '../../../src/wire/json.ts';
-import type { Entry } from '../../results.ts';
 import {
-  BASE_PATH,
-  changesBetween,
-  differInOrder,
   type FlatMember,
   type FlatMembers,
-  type LayerChanges,
-  type LayerState,
   type MemberChange,
   typedTextOf,
-} from './members.ts';
+} from '../../../config/engine/environment.ts';
+import type { Write } from '../../../config/engine/plan.ts';
+import { isObject, parseJson } from '../../../src/wire/json.ts';
+import { digestOf } from '../../config/layer-records.ts';
+import type { Entry } from '../../results.ts';
+import { BASE_PATH, changesBetween, differInOrder, type LayerChanges, type LayerState } from './members.ts';
 import { type ByRole, FILE_ROLES, type FileRole } from './run-source.ts';
-
-/** 48 bits. The digests detect accidents, and the record must fit in one revision with the data. */
-const DIGEST_CHARS = 8;
 
 /** The digests of each path and its value, in the order of the document. */
 type Digests = readonly (readonly [path: string, value: string])[];
@@ -37,12 +31,6 @@ interface LayerRecord {
 
 export function isRecorded(entry: Entry, state: LayerState): boolean {
   return entry.value === formatRecord(state, entry.version);
-}
-
-/** Whether the last run stored a base for the layer. */
-export function recordsBase(entry: Entry): boolean {
-  const base = digestOf(BASE_PATH);
-  return parseRecord(entry)?.members.some(([path]) => path === base) ?? false;
 }
 
 /** The roles of the files whose part of `state` differs from the record. */
@@ -128,8 +116,4 @@ function digestsOf(members: FlatMembers): Digests {
 
 function digestOfValue(member: FlatMember): string {
   return digestOf(typedTextOf(member) ?? '');
-}
-
-function digestOf(text: string): string {
-  return createHash('sha256').update(text).digest('base64url').slice(0, DIGEST_CHARS);
 }

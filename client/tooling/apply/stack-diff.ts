@@ -7,7 +7,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { directoryOutlinedBy, isObjectListed, parseOutline } from '../../../config/document/outline.ts';
 import { parentsOf } from '../../../config/document/paths.ts';
 import type { JsonParser } from '../../../config/document/tree.ts';
-import { changedPathsOf, Excerpts } from './excerpts.ts';
 import {
   diffMembers,
   type FlatMember,
@@ -16,7 +15,8 @@ import {
   type MemberChange,
   mergedMembersOf,
   type Texts,
-} from './members.ts';
+} from '../../../config/engine/environment.ts';
+import { changedPathsOf, Excerpts } from '../../config/excerpts.ts';
 
 export interface WrittenLayer {
   readonly prefix: string;

@@ -1,12 +1,13 @@
 /* The keys of layers before and after a run, including those of the layers that the run leaves alone. */
 
-import { baseKeyOf } from '../../../config/document/base.ts';
+import { baseKeyOf, formatBase } from '../../../config/document/base.ts';
+import type { LayerTexts, Texts } from '../../../config/engine/environment.ts';
 import type { Client } from '../../client.ts';
+import { readChains } from '../../config/bases.ts';
 import { contextOfClient } from '../../config/target.ts';
 import { ignoring } from '../../errors.ts';
 import { readState } from '../../keys/key-state.ts';
 import { textsOf } from '../../keys/surroundings.ts';
-import type { LayerTexts, Texts } from './members.ts';
 import type { LayerPlan } from './plan-layers.ts';
 
 export type Moment = 'before' | 'after';
@@ -39,8 +40,25 @@ export class StoredLayers {
     return stack.every((layer): layer is LayerTexts => layer.texts !== undefined) ? stack : undefined;
   }
 
+  /** Each layer over the bases that the store gives it, lowest first. `fallback` stands in for a missing base key. */
+  readChains(
+    layers: readonly string[],
+    moment: Moment,
+    fallback: (layer: string) => string | undefined = () => undefined,
+  ): Promise<string[][]> {
+    return readChains(layers, async prefixes => {
+      const texts = await Promise.all(prefixes.map(prefix => this.#readBaseText(prefix, moment)));
+      return new Map(
+        prefixes.map((prefix, index) => [
+          baseKeyOf(prefix),
+          texts[index] ?? formatBase(prefix, fallback(prefix)),
+        ]),
+      );
+    });
+  }
+
   /** The text of the key that names a layer's base. Undefined if it is missing, or the user may not read it. */
-  async readBaseText(prefix: string, moment: Moment): Promise<string | undefined> {
+  async #readBaseText(prefix: string, moment: Moment): Promise<string | undefined> {
     if (this.#plans.has(prefix) || this.#texts.has(prefix))
       return (await this.readLayer(prefix, moment))?.get(baseKeyOf(prefix));
     if (!this.#baseTexts.has(prefix))

@@ -1,16 +1,21 @@
 import { isBaseKey } from '../../../config/document/base.ts';
-import type { PlanPolicy, Version } from '../../../config/engine/plan.ts';
+import { directoriesOf } from '../../../config/document/outline.ts';
+import { type PlanPolicy, type Version, withInheritedTypes } from '../../../config/engine/plan.ts';
 import type { Identity } from '../../age/identity.ts';
-import { readBases, readOuterBaseKeys } from '../../config/bases.ts';
+import { baseKeysIn } from '../../config/bases.ts';
 import { changePlanOf, type PlanWithFindings } from '../../config/change-plan.ts';
+import { readBaseEntries, Snapshot } from '../../config/environments.ts';
 import {
+  byKey,
   contextOfClient,
   type IdentityOption,
   identityFrom,
   loadPolicies,
   targetOf,
 } from '../../config/target.ts';
+import type { ClientContext } from '../../context/context.ts';
 import { readState } from '../../keys/key-state.ts';
+import { textsOf } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
 
 export interface EditedValue {
@@ -51,11 +56,10 @@ export async function loadDocument(
   const context = contextOfClient(client);
   const identity = identityFrom(context, options);
   const state = await readState(context, { keys: prefix, base: prefix }, {});
-  const [target, outer] = await Promise.all([
+  const [target, baseEntries] = await Promise.all([
     targetOf(context, state, {}),
-    readOuterBaseKeys(context, prefix, {}),
+    readBasesOf(context, prefix, state.entries.values()),
   ]);
-  const baseEntries = await readBases(context, [...outer, ...state.entries.values()]);
   const entries = new Map(target.entries);
   const texts = new Map<string, string>();
   for (const [path, entry] of state.entries) {
@@ -66,8 +70,12 @@ export async function loadDocument(
   }
   const ofPath = (test: (path: string) => boolean) => (key: string) =>
     key.startsWith(prefix) && test(key.slice(prefix.length));
+  const typed = withInheritedTypes(
+    { prefix, texts: new Map([...texts].map(([path, text]) => [prefix + path, text])) },
+    baseEntries,
+  );
   return {
-    texts,
+    texts: new Map([...typed].map(([key, text]) => [key.slice(prefix.length), text])),
     plan(values, masked) {
       const goal = {
         kind: 'edit',
@@ -78,6 +86,30 @@ export async function loadDocument(
       return changePlanOf(context, state, { ...target, entries, baseEntries }, goal, { identity });
     },
   };
+}
+
+/** The entries that an editor shows. Their outlines also list the types that the layer inherits, so that a save keeps those. */
+export async function withTypesOfBases(
+  client: object,
+  prefix: string,
+  entries: readonly Entry[],
+): Promise<Entry[]> {
+  const baseEntries = await readBasesOf(contextOfClient(client), prefix, entries);
+  const unleased = entries.filter(({ key, lease }) => lease === undefined && !isBaseKey(key));
+  const shown = byKey(entries);
+  for (const [key, value] of withInheritedTypes({ prefix, texts: textsOf(unleased) }, baseEntries))
+    if (value !== shown.get(key)?.value) shown.set(key, { key, value, create: 0, mod: 0, version: 0 });
+  return [...shown.values()];
+}
+
+async function readBasesOf(
+  context: ClientContext,
+  prefix: string,
+  entries: Iterable<Entry>,
+): Promise<Map<string, Version>> {
+  const own = textsOf([...entries].filter(({ key }) => isBaseKey(key)));
+  const outer = await baseKeysIn(context)(directoriesOf(prefix).filter(directory => directory !== prefix));
+  return readBaseEntries(new Map([...outer, ...own]), new Snapshot(context).read);
 }
 
 async function decrypted(

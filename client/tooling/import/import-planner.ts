@@ -3,8 +3,9 @@
  * not fit in memory, so it is planned batch by batch while it is written.
  */
 
-import { isBaseKey, layerAround } from '../../../config/document/base.ts';
+import { baseKeyOf, isBaseKey, layerAround } from '../../../config/document/base.ts';
 import { directoriesOf, directoryOutlinedBy, isOutline } from '../../../config/document/outline.ts';
+import { policiesNear } from '../../../config/document/policy-index.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
 import {
   findListTails,
@@ -19,7 +20,8 @@ import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { excerpt } from '../../../src/wire/text.ts';
 import type { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
-import { readBases } from '../../config/bases.ts';
+import { readBaseEntries, Snapshot } from '../../config/environments.ts';
+import { mayBeApplied, withRestoredBases } from '../../config/layer-records.ts';
 import type { Policy } from '../../config/policies.ts';
 import {
   exemptFromReview,
@@ -35,7 +37,7 @@ import { WITH_OUTLINES } from '../../context/outlines.ts';
 import { ignoreUnsupported, ignoring } from '../../errors.ts';
 import { batchesOf } from '../../keys/batches.ts';
 import { rangeOfPrefix } from '../../keys/key-selection.ts';
-import { readSurroundings } from '../../keys/surroundings.ts';
+import { readSurroundings, textsOf } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
 import {
   comparedCharsOf,
@@ -45,12 +47,13 @@ import {
   readBatch,
   readEntries,
   readMembers,
+  readScattered,
   type StoredMembers,
   streamEntries,
 } from '../read/stored-members.ts';
 import { withoutForbiddenOutlines } from './forbidden-outlines.ts';
 import { type ImportCounts, ImportWriter } from './import-writer.ts';
-import { findLostBases, readLayersNear, type StoredLayers } from './layers.ts';
+import { baseKeysAmong, findChainsBrokenBy, type ImportedKeys } from './layers.ts';
 import type { SourceSummary } from './source-summary.ts';
 
 /** Beyond this total, the secrets that --prune finds are bulk data, and their values are not held. */
@@ -141,7 +144,7 @@ export class ImportPlanner {
   readonly #client: Client;
   readonly #context: ClientContext;
   readonly #request: ImportRequest;
-  readonly #basis: Basis;
+  #basis: Basis;
   #baseEntries: Target['entries'] = new Map();
 
   constructor(client: Client, request: ImportRequest, basis: Basis) {
@@ -158,33 +161,46 @@ export class ImportPlanner {
     const base = request.prefix ?? commonDirectoryOf(keys);
     const names = [...keys, ...request.maskedKeys].map(key => firstSegmentAfter(base, key));
     const segments = [...names, ...(request.file?.segments ?? []), ...listSegmentsOf(names, request.file)];
-    const { policies } = this.#basis;
     if (values === undefined) {
-      const scope = request.summary?.commonPrefix ?? base;
-      await this.#loadBases(await readLayersNear(this.#context, scope, policies), []);
+      await this.#loadBases(await this.#readBaseKeysNear(request.summary?.commonPrefix ?? base), () =>
+        request.keys(),
+      );
       return this.#planBulkData(base);
     }
-    const directories = new Set(keys.flatMap(directoriesOf));
-    const [layers, members, surroundings, own, user] = await Promise.all([
-      readLayersNear(
-        this.#context,
-        base,
-        policies.filter(({ prefix }) => directories.has(prefix)),
-      ),
+    const [baseKeys, members, surroundings, own, user] = await Promise.all([
+      this.#readBaseKeysNear(base, new Set(keys.flatMap(directoriesOf))),
       this.#readMembers(base, segments, values),
       readSurroundings(this.#context, base, {}),
       readEntries(this.#context, values.has(base) ? [base] : []),
       request.file && this.#context.request('whoami', {}).catch(ignoreUnsupported),
     ]);
-    await this.#loadBases(layers, members?.entries ?? []);
+    await this.#loadBases([...baseKeys, ...(members?.entries ?? [])], () =>
+      values.entries().map(([key, { value }]) => ({ key, value: value ?? '' })),
+    );
     if (members === undefined) return this.#planBulkData(base);
     return this.#planDocument(base, { values, segments, members, around: [...surroundings, ...own], user });
   }
 
-  /** Rejects if a layer has lost its base. */
-  async #loadBases(layers: StoredLayers, members: readonly Entry[]): Promise<void> {
-    judge('import', await findLostBases(layers, this.#request));
-    this.#baseEntries = await readBases(this.#context, [...layers.baseKeys, ...members]);
+  /** The base keys of the layers around a prefix, and of the applied ones below it, or those of them in `directories`. */
+  #readBaseKeysNear(prefix: string, directories?: ReadonlySet<string>): Promise<Entry[]> {
+    const applied = policiesNear(this.#basis.policies, prefix).flatMap(policy =>
+      mayBeApplied(policy) && directories?.has(policy.prefix) !== false ? policy.prefix : [],
+    );
+    return readScattered(this.#context, [...new Set([...directoriesOf(prefix), ...applied])].map(baseKeyOf));
+  }
+
+  /** Reads the bases that the `known` keys name. Rejects if the base keys of an export would break a chain. */
+  async #loadBases(known: readonly Entry[], keys: ImportedKeys): Promise<void> {
+    const { isExport, summary } = this.#request;
+    const { read } = new Snapshot(this.#context);
+    this.#baseEntries = await readBaseEntries(textsOf(known.filter(({ key }) => isBaseKey(key))), read);
+    if (!isExport || summary?.hasBaseKeys === false) return;
+    const restored = await baseKeysAmong(keys);
+    judge('export', await findChainsBrokenBy(restored, keys, read));
+    this.#basis = {
+      ...this.#basis,
+      policies: withRestoredBases(this.#basis.policies, new Set(restored.keys())),
+    };
   }
 
   /** A file is merged with the outlines of its own objects even if not all members around it can be read. */
@@ -251,11 +267,14 @@ export class ImportPlanner {
     // A refusal must come before the first batch is written.
     const { isExport, summary } = this.#request;
     const { policies } = this.#basis;
+    const withLostBase = policies.filter(({ hasLostBase }) => hasLostBase);
     const hasRules = !isExport || policies.some(({ forbidden }) => forbidden);
     // Only a JSON value can cover an inherited secret.
     const needsReview = ({ key, value }: ImportedKey) =>
       mayBeRefused(policies, key, value) ||
       (layerAround(key, name => this.#baseEntries.get(name)?.value) !== undefined && isContainer(value));
+    const isInLostLayer = ({ key }: ImportedKey) => withLostBase.some(({ prefix }) => key.startsWith(prefix));
+    if (withLostBase.length > 0) for await (const _ of this.#planBatches(isInLostLayer));
     if (hasRules && (this.#baseEntries.size > 0 || (summary?.mayBeRefused(policies) ?? true)))
       for await (const _ of this.#planBatches(needsReview));
     const pruned = await this.#findPruned(base, []);

@@ -5,7 +5,7 @@ import { isJsonObject } from '../../../config/document/json-members.ts';
 import type { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
 import type { ApplyOptions } from '../../config/commit.ts';
-import { withForbiddenSecrets } from '../../config/layer-records.ts';
+import { withRecords } from '../../config/layer-records.ts';
 import type { Policy } from '../../config/policies.ts';
 import {
   byKey,
@@ -94,7 +94,7 @@ export class Importer {
   }
 
   async plan(request: ImportRequest): Promise<ImportPlan> {
-    const policies = await withForbiddenSecrets(this.#context, await this.policies(), [request.prefix ?? '']);
+    const policies = await withRecords(this.#context, await this.policies(), [request.prefix ?? '']);
     const basis = { policies, identity: this.#identity, parsedAgainst: this.#parsedAgainst };
     return new ImportPlanner(this.#client, request, basis).plan();
   }

@@ -1,60 +1,40 @@
-/* Finds the layers that an import may write to. */
+/* What an import must know of the layers that it writes to, and of the bases that an export brings along. */
 
-import { baseKeyOf } from '../../../config/document/base.ts';
-import { directoriesOf } from '../../../config/document/outline.ts';
-import { policiesNear } from '../../../config/document/policy-index.ts';
+import { isBaseKey, layerOfBaseKey, parseBase } from '../../../config/document/base.ts';
+import type { Texts } from '../../../config/engine/environment.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
-import { ignoreUnreadable } from '../../config/bases.ts';
-import { mayBeApplied, recordKeyOf } from '../../config/layer-records.ts';
-import type { Policy } from '../../config/policies.ts';
-import { byKey } from '../../config/target.ts';
-import type { ClientContext } from '../../context/context.ts';
-import type { Entry } from '../../results.ts';
-import { recordsBase } from '../apply/record.ts';
-import { readScattered } from '../read/stored-members.ts';
+import {
+  afterChange,
+  findNewlyBrokenChains,
+  type LayerSource,
+  readChangedEnvironments,
+} from '../../config/environments.ts';
 
-export interface StoredLayers {
-  readonly baseKeys: readonly Entry[];
-  /** The layers that lack the base key that `apply` has written, as after `remove --prefix`. */
-  readonly withLostBase: readonly string[];
+export type ImportedKeys = () =>
+  | AsyncIterable<{ readonly key: string; readonly value: string }>
+  | Iterable<{ readonly key: string; readonly value: string }>;
+
+export async function baseKeysAmong(keys: ImportedKeys): Promise<Texts> {
+  const baseKeys = new Map<string, string>();
+  for await (const { key, value } of keys()) if (isBaseKey(key)) baseKeys.set(key, value);
+  return baseKeys;
 }
 
-/** The layers around a prefix, and the applied ones below it, as far as the user may read them. */
-export async function readLayersNear(
-  context: ClientContext,
-  prefix: string,
-  policies: readonly Policy[],
-): Promise<StoredLayers> {
-  const applied = policiesNear(policies, prefix)
-    .filter(mayBeApplied)
-    .map(policy => policy.prefix);
-  const [baseKeys, records] = await Promise.all([
-    readScattered(context, [...new Set([...directoriesOf(prefix), ...applied])].map(baseKeyOf)),
-    readScattered(context, applied.map(recordKeyOf)).then(byKey),
-  ]);
-  const found = byKey(baseKeys);
-  const withLostBase: string[] = [];
-  for (const layer of applied.filter(layer => !found.has(baseKeyOf(layer)))) {
-    const record = records.get(recordKeyOf(layer));
-    if (record === undefined || !recordsBase(record)) continue;
-    // The key may only be unreadable.
-    const entry = await context.request('get', { key: baseKeyOf(layer) }).catch(ignoreUnreadable);
-    if (entry?.value === null) withLostBase.push(layer);
-  }
-  return { baseKeys, withLostBase };
-}
-
-/** Once such a layer has a key again, a reader would start with that layer alone. An export can bring the base along. */
-export async function findLostBases(
-  { withLostBase }: StoredLayers,
-  {
-    keys,
-    isExport,
-  }: { keys(): AsyncIterable<{ readonly key: string }>; readonly isExport?: boolean | undefined },
+/** The chains that the base keys of an export would break. The export may bring a base along, even in a later batch. */
+export async function findChainsBrokenBy(
+  baseKeys: Texts,
+  keys: ImportedKeys,
+  stored: LayerSource,
 ): Promise<Finding[]> {
-  const [written, restored] = [new Set<string>(), new Set<string>()];
-  for await (const { key } of withLostBase.length === 0 ? [] : keys())
-    for (const layer of withLostBase.filter(prefix => key.startsWith(prefix)))
-      (isExport && key === baseKeyOf(layer) ? restored : written).add(layer);
-  return [{ code: 'base-lost', keys: [...written].filter(layer => !restored.has(layer)) }];
+  const layers = [...baseKeys.keys()].flatMap(key => layerOfBaseKey(key) ?? []);
+  const unseen = new Set(
+    [...baseKeys].flatMap(([key, text]) => parseBase(layerOfBaseKey(key) ?? '', text) ?? []),
+  );
+  // One key shows that a base will exist.
+  const writes = new Map(baseKeys);
+  for await (const { key, value } of unseen.size === 0 ? [] : keys()) {
+    for (const base of unseen) if (key.startsWith(base) && unseen.delete(base)) writes.set(key, value);
+    if (unseen.size === 0) break;
+  }
+  return findNewlyBrokenChains(await readChangedEnvironments(layers, stored, afterChange(stored, writes)));
 }

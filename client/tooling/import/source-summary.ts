@@ -1,3 +1,4 @@
+import { isBaseKey } from '../../../config/document/base.ts';
 import { policiesNear } from '../../../config/document/policy-index.ts';
 import type { PlanPolicy } from '../../../config/engine/plan.ts';
 import { isSuspectAnywhere } from '../../../config/engine/secrets.ts';
@@ -6,12 +7,15 @@ import { comparedCharsOf, MAX_COMPARED_CHARS } from '../read/stored-members.ts';
 
 /** What the pass that validates the source of an import has seen. It spares the planner its own passes over bulk data. */
 export class SourceSummary {
+  /** Whether a key names the base of a layer. */
+  hasBaseKeys = false;
   #comparedChars = 0;
   #hasSuspects = false;
   #commonPrefix: string | undefined;
 
   add(key: string, value: string): void {
     this.#comparedChars += comparedCharsOf(key, value);
+    this.hasBaseKeys ||= isBaseKey(key);
     this.#hasSuspects ||= isSuspectAnywhere(value);
     this.#commonPrefix = commonPrefixOf(this.#commonPrefix ?? key, key);
   }

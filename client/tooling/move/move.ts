@@ -1,4 +1,4 @@
-import { baseKeyOf, copyBaseKey, isBaseKey } from '../../../config/document/base.ts';
+import { copyBaseKey, isBaseKey, layerOfBaseKey } from '../../../config/document/base.ts';
 import {
   directoriesOf,
   directoryOutlinedBy,
@@ -13,8 +13,9 @@ import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
 import { endsWithName, excerpt, keyBytes } from '../../../src/wire/text.ts';
 import type { Client } from '../../client.ts';
-import { followBases } from '../../config/bases.ts';
+import { baseKeysIn, readChains } from '../../config/bases.ts';
 import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from '../../config/commit.ts';
+import { withRestoredBases } from '../../config/layer-records.ts';
 import type { Policy } from '../../config/policies.ts';
 import { type ReviewedPlan, type ReviewedWrite, review } from '../../config/review.ts';
 import { byKey, contextOfClient, loadWritePolicies } from '../../config/target.ts';
@@ -23,7 +24,7 @@ import { WITH_OUTLINES } from '../../context/outlines.ts';
 import { ClientError, localError } from '../../errors.ts';
 import { batchesOf } from '../../keys/batches.ts';
 import { isSelected } from '../../keys/key-selection.ts';
-import { readOuterOutlines, readPermitted, readSurroundings, textsOf } from '../../keys/surroundings.ts';
+import { readOuterOutlines, readSurroundings } from '../../keys/surroundings.ts';
 import type { TxnOp } from '../../options.ts';
 import type { Entry } from '../../results.ts';
 import { readEntries, streamEntries } from '../read/stored-members.ts';
@@ -119,7 +120,10 @@ export class KeyMover {
       readOuterOutlines(context, this.#from, {}),
       readSurroundings(context, this.#to, {}),
     ]);
-    this.#policies = policies;
+    const baseKeys = [...this.#bases].flatMap(([key, text]) =>
+      text === undefined ? [] : this.#newKeyOf(key),
+    );
+    this.#policies = withRestoredBases(policies, new Set(baseKeys));
     const outer = around.flat();
     // A member whose name has a slash may arrive in an outline below the new name.
     const arrivals = this.#plan([], byKey(outer)).writes.flatMap(({ key, before }) => (before ? [] : key));
@@ -189,8 +193,14 @@ export class KeyMover {
   }
 
   async #copyBases(keys: readonly string[]): Promise<Map<string, string | undefined>> {
-    const read = (names: readonly string[]) => readPermitted(this.#context, names, {});
-    const texts = textsOf((await followBases(await read(keys), base => read([baseKeyOf(base)]))).values());
+    const texts = new Map<string, string>();
+    await readChains(
+      keys.flatMap(key => layerOfBaseKey(key) ?? []),
+      async layers => {
+        for (const [key, text] of await baseKeysIn(this.#context)(layers)) texts.set(key, text);
+        return texts;
+      },
+    );
     const copyOf = (key: string) => (this.#selects(key) ? this.#newKeyOf(key) : undefined);
     const moved = [...texts].filter(([key]) => this.#selects(key));
     return new Map(

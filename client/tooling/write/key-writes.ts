@@ -1,20 +1,25 @@
-/* Loads the target of a `set` or a `txn`, and reviews it. What the user may not read is not checked. */
+/* Loads the target of a `set`, a `remove` or a `txn`, and reviews it. What the user may not read is not checked. */
 
+import { chainOf, isBaseKey, layerOfBaseKey } from '../../../config/document/base.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
-import { type KeysGoal, keysAround, keysInBases, plan, type Version } from '../../../config/engine/plan.ts';
-import { leavesOf, looksSecret } from '../../../config/engine/secrets.ts';
+import { type KeysGoal, keysAround, plan, type Target, type Version } from '../../../config/engine/plan.ts';
+import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { isInRange } from '../../../src/wire/key-ranges.ts';
-import type { ListedPolicy } from '../../../src/wire/policy-ops.ts';
+import type { ListedPolicy, Violation } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
-import { withForbiddenSecrets } from '../../config/layer-records.ts';
-import { review } from '../../config/review.ts';
+import { type ChangedEnvironment, readBaseEntries } from '../../config/environments.ts';
+import { mayBeLayer, withRecords } from '../../config/layer-records.ts';
+import { judge, review } from '../../config/review.ts';
 import { contextOfClient } from '../../config/target.ts';
 import { type Fields, objectsIn } from '../../connection/call.ts';
 import { distinctPolicies } from '../../encryption/policy-loader.ts';
 import { type ValueField, valueFieldsOf } from '../../encryption/value-fields.ts';
 import { ignoring } from '../../errors.ts';
+import { commonPrefixOf } from '../../keys/prefixes.ts';
+import { textsOf } from '../../keys/surroundings.ts';
 import { readScattered } from '../read/stored-members.ts';
 import { policiesAround } from '../secrets/secret-keys.ts';
+import { AffectedEnvironments, findOverrides } from './affected-environments.ts';
 
 export interface KeyReview {
   readonly kind: KeysGoal['kind'];
@@ -29,88 +34,136 @@ export interface BranchFindings {
   readonly failed: readonly Finding[];
 }
 
-/**
- * Rejects if a rule forbids either branch. The request may be malformed, which the node will report. Loading a schema is
- * slow, so `findTyped` is asked only before a refusal which of some keys get their type from one.
- */
+/** The checks that need a schema. Loading one is slow, so they are called only where they can decide something. */
+export interface SchemaChecks {
+  /** Those of these keys that get their type from a schema. */
+  findTyped(keys: readonly string[]): Promise<string[]>;
+  findViolations(environments: readonly ChangedEnvironment[]): Promise<Violation[]>;
+}
+
+/** Rejects if a rule forbids either branch. The request may be malformed, which the node will report. */
 export async function reviewRequest(
   client: Client,
   request: Fields,
   { kind, isConfirmed, plain }: KeyReview,
-  findTyped: (keys: readonly string[]) => Promise<string[]>,
+  schemas: SchemaChecks,
 ): Promise<BranchFindings> {
   const written = valueFieldsOf(request.op, request).filter(({ isCondition }) => !isCondition);
-  if (written.length === 0) return { succeeded: [], failed: [] };
-  const [ownPolicies, { entries, basePolicies }] = await Promise.all([
-    loadPolicies(client, written),
-    loadEntries(client, written),
-  ]);
-  const policies = distinctPolicies([...basePolicies, ...ownPolicies]);
+  const [succeeded = [], failed = []] = [request.op === 'txn' ? request.then : request, request.else].map(
+    outcomesOf,
+  );
+  const removed = [...succeeded, ...failed].flat().flatMap(removedPrefixOf);
+  if (written.length + removed.length === 0) return { succeeded: [], failed: [] };
+  const affected = new AffectedEnvironments(client);
+  const { entries, ...target } = await loadTarget(client, written, removed, affected);
   const edited = entries.get(request.key as string);
   if (edited !== undefined && plain !== undefined) entries.set(request.key as string, { ...edited, plain });
-  const target = { base: '', entries, policies, baseEntries: entries };
   // `set KEY ""` is a way to delete a secret. An emptied editor, or an unset variable in a txn, may be an accident.
   const namedRemovals = new Set(kind === 'set' && request.value === '' ? [request.key as string] : []);
 
-  async function reviewBranch(steps: unknown): Promise<Finding[]> {
+  async function reviewOutcome(steps: readonly Fields[]): Promise<Finding[]> {
+    const goal = { ...goalOf(kind, steps), namedRemovals };
+    const doubts = target.policies.some(({ hasSchema, schema }) => hasSchema ?? schema)
+      ? plan({ ...target, entries }, goal).findings
+      : [];
+    const retyped = doubts.flatMap(({ code, keys }) => (code === 'retyped' ? keys : []));
+    const typedBySchema = new Set(retyped.length === 0 ? [] : await schemas.findTyped(retyped));
+    const { findings } = review({ ...target, entries }, { ...goal, typedBySchema }, isConfirmed);
+
+    // A key with a lease cannot satisfy a schema, since it will expire.
+    const leased = new Set(steps.flatMap(({ key, ttl, lease }) => ((ttl ?? lease) === undefined ? [] : key)));
+    const writes = new Map([...goal.values].map(([key, { value }]) => [key, leased.has(key) ? null : value]));
+    const environments = await affected.after(writes, goal.removes);
+    const isChecked = !isConfirmed && environments.some(({ schema }) => schema !== undefined);
+    const violations = isChecked ? await schemas.findViolations(environments) : [];
+    const effects: Finding[] = [
+      ...violations.map(
+        ({ key, reason, rule }) => ({ code: 'breaks-schema', keys: [key], reason, rule }) as const,
+      ),
+      ...findOverrides(environments, writes),
+    ];
+    return [...findings, ...judge(kind, effects, isConfirmed)];
+  }
+
+  async function reviewBranch(outcomes: readonly Fields[][]): Promise<Finding[]> {
     const findings: Finding[][] = [];
-    for (const outcome of outcomesOf(steps)) {
-      const goal = { ...goalOf(kind, outcome), namedRemovals };
-      const doubts = policies.some(({ hasSchema, schema }) => hasSchema ?? schema)
-        ? plan(target, goal).findings
-        : [];
-      const retyped = doubts.flatMap(({ code, keys }) => (code === 'retyped' ? keys : []));
-      const typedBySchema = new Set(retyped.length === 0 ? [] : await findTyped(retyped));
-      findings.push([...review(target, { ...goal, typedBySchema }, isConfirmed).findings]);
-    }
+    for (const steps of outcomes) findings.push(await reviewOutcome(steps));
     return findings.flat();
   }
-  return {
-    succeeded: await reviewBranch(request.op === 'txn' ? request.then : request),
-    failed: await reviewBranch(request.else),
-  };
-}
-
-async function loadPolicies(client: Client, written: readonly ValueField[]) {
-  const keys = written.map(({ key }) => key);
-  const own = (await policiesAround(client, keys).catch(ignoring('DENIED'))) ?? [];
-  // A partial layer is compared with the prefixes that it may override.
-  const needsAll =
-    own.some(({ partial }) => partial) &&
-    written.some(({ key, value }) => leavesOf(key, value, looksSecret).length > 0);
-  const [all, layers] = await Promise.all([
-    needsAll ? policiesAround(client, ['']) : [],
-    withForbiddenSecrets(contextOfClient(client), own, keys),
-  ]);
-  return distinctPolicies([...all, ...layers]);
+  return { succeeded: await reviewBranch(succeeded), failed: await reviewBranch(failed) };
 }
 
 /**
- * Takes one round of reads for the layer, and one for each base. It takes another if an outline lists a second spelling of
- * a new key, or a section in its place.
+ * In a plain prefix, this takes one round of reads, and another if an outline lists a second spelling of a new key, or a
+ * section in its place. In a layer it takes up to three.
  */
-async function loadEntries(
+async function loadTarget(
   client: Client,
   written: readonly ValueField[],
-): Promise<{ readonly entries: Map<string, Version>; readonly basePolicies: ListedPolicy[] }> {
-  const keys = written.map(({ key }) => key);
-  const entries = new Map<string, Version>();
-  const basePolicies: ListedPolicy[] = [];
-  for (const asked = new Set<string>(); ;) {
-    const overridden = keysInBases(keys, entries);
-    const unread = [...keysAround([...keys, ...overridden], entries)].filter(key => !asked.has(key));
-    if (unread.length === 0) return { entries, basePolicies };
-    const [found, policies = []] = await Promise.all([
-      readScattered(contextOfClient(client), unread),
-      policiesAround(
-        client,
-        overridden.filter(key => !asked.has(key)),
-      ).catch(ignoring('DENIED')),
-    ]);
-    for (const key of unread) asked.add(key);
-    for (const { key, value } of found) entries.set(key, { value });
-    basePolicies.push(...policies);
+  removed: readonly string[],
+  affected: AffectedEnvironments,
+): Promise<
+  Omit<Target, 'policies'> & {
+    readonly entries: Map<string, Version>;
+    readonly policies: readonly ListedPolicy[];
   }
+> {
+  const context = contextOfClient(client);
+  const keys = written.map(({ key }) => key);
+  const names = [...keys, ...removed];
+  const entries = new Map<string, Version>();
+  const asked = new Set<string>();
+  /** Resolves with false once all keys around the written ones are known. */
+  async function readAround(): Promise<boolean> {
+    const unread = [...keysAround(keys, entries).difference(asked)];
+    for (const key of unread) asked.add(key);
+    for (const { key, value } of await readScattered(context, unread)) entries.set(key, { value });
+    return unread.length > 0;
+  }
+  const readRest = async () => {
+    while (await readAround());
+  };
+  const [own = []] = await Promise.all([
+    policiesAround(client, names).catch(ignoring('DENIED')),
+    readAround(),
+  ]);
+  const baseKeys = textsOf(
+    [...entries].flatMap(([key, { value }]) => (isBaseKey(key) ? { key, value } : [])),
+  );
+  const layers = own.filter(
+    policy => mayBeLayer(policy) && names.some(name => prefixesOverlap(name, policy.prefix)),
+  );
+  const recording = withRecords(context, layers, names);
+
+  /** Resolves with all policies. */
+  async function findAffected(): Promise<ListedPolicy[]> {
+    if (baseKeys.size + layers.length === 0) return [];
+    const all = await policiesAround(client, ['']);
+    if (baseKeys.size === 0 && !all.some(({ partial }) => partial)) return all;
+    const isLayer = baseKeys.size > 0 || layers.some(({ partial }) => partial);
+    if (!isLayer && (await recording).every(({ isUnrecorded }) => isUnrecorded)) return [];
+    const known = [...baseKeys.keys()].flatMap(key =>
+      chainOf(layerOfBaseKey(key) as string, name => baseKeys.get(name)),
+    );
+    affected.prefetchAround([...known, ...layers.map(({ prefix }) => prefix)], all);
+    await affected.find(names, all);
+    return all;
+  }
+
+  const [all, recorded, baseEntries] = await Promise.all([
+    findAffected(),
+    recording,
+    readBaseEntries(baseKeys, affected.snapshot.read),
+    readRest(),
+  ]);
+  return { base: '', entries, baseEntries, policies: distinctPolicies([...all, ...own, ...recorded]) };
+}
+
+/** What the keys that a step removes begin with. */
+function removedPrefixOf({ op, key, to, prefix }: Fields): string[] {
+  const start = prefix ?? key;
+  if (op !== 'remove' || typeof start !== 'string') return [];
+  return [typeof to === 'string' ? commonPrefixOf(start, to) : start];
 }
 
 /** The operations that may take effect together. Each branch of a nested `txn` goes with all that is certain around it. */

@@ -64,7 +64,14 @@ const VERDICTS: Readonly<Record<Code, Row>> = {
   withheld: WARN,
 
   // No command leaves an environment half changed.
-  'deployment-split': { default: 'refuse' },
+  'rollback-incomplete': { default: 'refuse' },
+  'rollback-unchecked': WARN,
+  'other-base': { default: 'refuse' },
+  'breaks-schema': { default: 'confirm' },
+  overridden: { default: 'note' },
+  'base-missing': { default: 'refuse' },
+  'base-cycle': { default: 'refuse' },
+  'base-damaged': { default: 'refuse' },
   'base-lost': { default: 'refuse' },
   'base-skipped': { default: 'off', import: 'warn' },
 

@@ -3,7 +3,7 @@
  * has its own, so either would change what the readers of the target inherit.
  */
 
-import { isBaseKey } from '../../document/base.ts';
+import { baseKeyOf, isBaseKey } from '../../document/base.ts';
 import { kindOfChange } from '../findings/verdicts.ts';
 import type { Change } from './change.ts';
 import type { ValuesGoal } from './goals.ts';
@@ -25,6 +25,14 @@ export function withPermittedBases(goal: ValuesGoal): ValuesGoal {
 export function* skippedBases({ goal, stored }: Change): Iterable<PlanFinding> {
   for (const [key, { value }] of 'values' in goal ? goal.values : [])
     if (isBaseKey(key) && value !== stored.get(key)?.value) yield { code: 'base-skipped', keys: [key] };
+}
+
+/** Once such a layer has a key again, a reader would start with that layer alone. */
+export function* lostBases({ policies, writes }: Change): Iterable<PlanFinding> {
+  const written = new Set(writes.flatMap(({ key, after }) => (after === undefined ? [] : key)));
+  for (const { prefix } of policies.filter(({ hasLostBase }) => hasLostBase))
+    if (!written.has(baseKeyOf(prefix)) && written.values().some(key => key.startsWith(prefix)))
+      yield { code: 'base-lost', keys: [prefix] };
 }
 
 export function withoutBases<Value>(byKey: ReadonlyMap<string, Value>): Map<string, Value> {

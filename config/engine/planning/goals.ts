@@ -13,6 +13,8 @@ export interface PlanPolicy extends EncryptionPolicy {
   readonly partial?: boolean | undefined;
   /** The patterns that a manifest encrypts in a layer without recipients. No secret can be stored there. */
   readonly forbidden?: readonly string[] | undefined;
+  /** Set if `apply` has given the layer a base, whose key is gone, as after `remove --prefix`. */
+  readonly hasLostBase?: boolean | undefined;
 }
 
 /** A value. It has a `key` and a `mod` revision if it was read from the store. */
@@ -32,7 +34,7 @@ export interface Target {
   /** By key: the affected keys, and the values and outlines of the directories around them. */
   readonly entries: ReadonlyMap<string, Version>;
   readonly policies: readonly PlanPolicy[];
-  /** By key: the keys that name the bases of the affected layers, and what those bases have at the affected paths. */
+  /** By key: the keys that name the bases of the affected layers, and all keys of those bases. */
   readonly baseEntries?: ReadonlyMap<string, Version>;
   /** How the policies spell a key. Only in a namespace can two strings name the same key. */
   readonly canonicalKey?: (key: string) => string;

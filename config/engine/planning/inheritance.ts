@@ -1,19 +1,16 @@
 /*
- * What a layer inherits, under the keys that would override it. The nearest layer decides: a value or a null replaces
- * all that the bases have at its path and below it, and a section replaces a value unless that is an object too.
+ * What a layer inherits, under the keys that would override it. The merge of the readers decides which values those are.
  *
  *   /common/db/host   pg        ->   /prod/db/host   pg
  *   /common/db/pool   5              (nothing, if /prod/ has its own db/pool)
  */
 
 import { chainOf, isBaseKey, layerAround } from '../../document/base.ts';
-import { expandValue } from '../../document/document.ts';
-import { isJsonObject } from '../../document/json-members.ts';
-import { type MemberType, outlineKeyOf } from '../../document/outline.ts';
 import { type ListedMember, OutlineIndex } from '../../document/outline-index.ts';
-import { policiesNear } from '../../document/policy-index.ts';
+import { parentsOf } from '../../document/paths.ts';
+import { parsePlainJson } from '../../document/tree.ts';
+import { type LayerTexts, mergedMembersOf, sharedPatternsOf, type Texts } from '../environment.ts';
 import type { PlanPolicy, Target, Version } from './goals.ts';
-import { nullsOf } from './merge-outlines.ts';
 
 interface InheritedValue extends Version {
   /** The key of the base that holds it, or the JSON object that it is a member of. */
@@ -23,19 +20,14 @@ interface InheritedValue extends Version {
   readonly isObject: boolean;
 }
 
-interface InheritedMember extends ListedMember {
-  /** The outline of the base that lists it. */
-  readonly listedBy: string;
-}
-
 export class Inheritance {
   readonly values = new Map<string, InheritedValue>();
-  readonly members = new Map<string, InheritedMember>();
+  /** How the nearest base lists each member, even one that the layer overrides. */
+  readonly members = new Map<string, ListedMember>();
   /** The directories that have an outline in a base. */
   readonly directories = new Set<string>();
-  /** The policies of the target, and the patterns of each base as if its layer had them. */
+  /** The policies of the target. In addition, the paths that a base masks or encrypts are sensitive in its layer. */
   readonly policies: PlanPolicy[];
-  readonly #nulls = new Set<string>();
 
   /** Covers the layers around `keys`. */
   constructor({ entries, policies, baseEntries = new Map() }: Omit<Target, 'base'>, keys: Iterable<string>) {
@@ -43,113 +35,65 @@ export class Inheritance {
     if (baseEntries.size === 0) return;
     const textOf = (key: string) => baseEntries.get(key)?.value;
     for (const layer of new Set([...keys].flatMap(key => layerAround(key, textOf) ?? []))) {
-      const nearer = [new NearerLayer(indexAt(layer, layer, entries))];
-      for (const base of chainOf(layer, textOf).slice(0, -1).reverse()) {
-        const index = indexAt(layer, base, baseEntries);
-        this.#add(index, nearer, key => base + key.slice(layer.length));
-        this.policies.push(...patternsAt(layer, base, policies));
-        nearer.push(new NearerLayer(index));
-      }
+      const chain = chainOf(layer, textOf);
+      if (chain.length === 1) continue;
+      this.#add(
+        layer,
+        chain.map(prefix => layerTextsOf(prefix, prefix === layer ? entries : baseEntries)),
+      );
+      for (const { sensitive = [], encrypt = [], ...place } of sharedPatternsOf([chain], policies))
+        if (place.prefix.startsWith(layer))
+          this.policies.push({ ...place, sensitive: [...sensitive, ...encrypt] });
     }
   }
 
-  /** What a reader gets from the bases. An object has only its members. */
-  memberAt(key: string): { text?: string; type?: MemberType | undefined; isNull?: true } {
-    const [value, type] = [this.values.get(key), this.members.get(key)?.type];
-    if (value === undefined) return this.#nulls.has(key) ? { isNull: true } : {};
-    return value.isObject && isJsonObject(value.value) ? {} : { text: value.value, type };
-  }
-
-  #add(index: OutlineIndex, nearer: readonly NearerLayer[], sourceOf: (key: string) => string): void {
-    const isVisible = (key: string, isObject: boolean) =>
-      !nearer.some(layer => layer.replaces(key, isObject));
-    for (const directory of index.directories)
-      if (isVisible(directory.slice(0, -1), true)) this.directories.add(directory);
-    for (const [key, member] of index.members)
-      if (!this.members.has(key) && !nearer.some(layer => layer.replacesParentOf(key)))
-        this.members.set(key, { ...member, listedBy: sourceOf(outlineKeyOf(member.directory)) });
-    for (const key of nullsOf(index)) if (isVisible(key, false)) this.#nulls.add(key);
-    for (const [key, text] of index.values) {
-      const type = index.members.get(key)?.type;
-      const isObject = type === 'object' || (type !== 'string' && isJsonObject(text));
-      if (!isVisible(key, isObject)) continue;
-      for (const [member, value] of isObject ? expandValue(key, text) : [])
-        if (isVisible(member, false)) this.values.set(member, { key: sourceOf(key), value, isObject: false });
-      this.values.set(key, { key: sourceOf(key), value: text, isObject });
+  #add(layer: string, stack: readonly LayerTexts[]): void {
+    /** For each key of the layer at which readers get a stored value or a null, the index of the layer that has it. */
+    const winners = new Map<string, number>();
+    for (const [path, member] of mergedMembersOf(stack, parsePlainJson)) {
+      const index = stack.findIndex(({ prefix }) => prefix === member.layer);
+      const [source, { key, text, hasMembers }] = [stack[index], member];
+      if (source === undefined || key === undefined) continue;
+      const ownKey = layer + key.slice(source.prefix.length);
+      // A JSON object comes before its members, which have the same key.
+      const isWholeValue = !winners.has(ownKey);
+      winners.set(ownKey, index);
+      const value = source.texts.get(key);
+      if (source.prefix === layer || value === undefined) continue;
+      if (isWholeValue) this.values.set(ownKey, { key, value, isObject: hasMembers !== undefined });
+      else if (!hasMembers) this.values.set(layer + path, { key, value: text, isObject: false });
+    }
+    for (const [index, { prefix, texts }] of stack.slice(0, -1).entries()) {
+      const isReplaced = (directory: string) =>
+        parentsOf(directory).some(key => (winners.get(key) ?? index) > index);
+      const outlines = new OutlineIndex(
+        [...texts].map(([key, text]) => [layer + key.slice(prefix.length), text]),
+      );
+      for (const directory of outlines.directories)
+        if (!isReplaced(directory)) this.directories.add(directory);
+      for (const [key, member] of outlines.members)
+        if (!isReplaced(member.directory)) this.members.set(key, member);
     }
   }
 }
 
-/** The keys of the bases that make these layers inherit something else with `after` than with `before`, at a selected key. */
-export function findChangedInheritance(
-  entries: Target['entries'],
-  layers: readonly string[],
-  before: Target['entries'],
-  after: Target['entries'],
-  selects: (key: string) => boolean,
-): Set<string> {
-  const [old, next] = [before, after].map(
-    baseEntries => new Inheritance({ entries, policies: [], baseEntries }, layers),
-  ) as [Inheritance, Inheritance];
-  const sources: (string | undefined)[] = [];
-  const keys = [old, next].flatMap(({ values, members }) => [...values.keys(), ...members.keys()]);
-  for (const key of new Set(keys.filter(selects))) {
-    const [was, is] = [old.memberAt(key), next.memberAt(key)];
-    if (was.text !== is.text) sources.push(old.values.get(key)?.key, next.values.get(key)?.key);
-    // An outline may record the type of an old value for the first time.
-    const isRetyped = was.type !== is.type && [was.type, is.type].every(type => type !== undefined);
-    if (isRetyped || was.isNull !== is.isNull)
-      sources.push(old.members.get(key)?.listedBy, next.members.get(key)?.listedBy);
-  }
-  if (sources.length > 0) sources.push(...[...after.keys()].filter(isBaseKey));
-  const hasChanged = (key: string) => before.get(key)?.value !== after.get(key)?.value;
-  return new Set(sources.flatMap(key => (key !== undefined && hasChanged(key) ? key : [])));
-}
-
-/** A layer, as far as it hides the ones below it. */
-class NearerLayer {
-  readonly #index: OutlineIndex;
-  readonly #nulls: ReadonlySet<string>;
-
-  constructor(index: OutlineIndex) {
-    this.#index = index;
-    this.#nulls = nullsOf(index);
-  }
-
-  replaces(key: string, isObject: boolean): boolean {
-    return (
-      this.#hasValueAt(key, isObject) ||
-      this.replacesParentOf(key) ||
-      (!isObject && this.#index.directories.has(`${key}/`))
-    );
-  }
-
-  replacesParentOf(key: string): boolean {
-    return [...this.#index.parentsOf(key)].some(parent => this.#hasValueAt(parent, true));
-  }
-
-  /** A YAML name without a value leaves an object alone. */
-  #hasValueAt(key: string, isOverObject: boolean): boolean {
-    const { values, members } = this.#index;
-    return values.has(key) || (this.#nulls.has(key) && !(isOverObject && members.get(key)?.blank));
-  }
-}
-
-/** The document of `prefix`, under the keys of `layer`. */
-function indexAt(layer: string, prefix: string, entries: ReadonlyMap<string, Version>): OutlineIndex {
-  const own = [...entries].filter(([key]) => key.startsWith(prefix) && !isBaseKey(key));
-  return new OutlineIndex(own.map(([key, { value }]) => [layer + key.slice(prefix.length), value ?? '']));
-}
-
-/** They only tell which values are secrets, so none of them encrypts. */
-function patternsAt(layer: string, base: string, policies: readonly PlanPolicy[]): PlanPolicy[] {
-  return policiesNear(policies, base).flatMap(({ prefix, sensitive = [], encrypt = [] }) =>
-    sensitive.length + encrypt.length === 0
-      ? []
-      : {
-          prefix: layer + prefix.slice(base.length),
-          base: base.slice(prefix.length),
-          sensitive: [...sensitive, ...encrypt],
-        },
+/**
+ * The texts of a layer or its section, with outlines that also list the values whose types only a base has. A document of
+ * these texts alone then has the types that applications get.
+ */
+export function withInheritedTypes({ prefix, texts }: LayerTexts, baseEntries: Target['entries']): Texts {
+  const entries = new Map([...texts].map(([key, value]) => [key, { value }]));
+  const { members } = new Inheritance({ entries, policies: [], baseEntries }, [prefix]);
+  const index = new OutlineIndex(texts);
+  const adopted = [...members].filter(
+    ([key, { directory, type }]) =>
+      index.values.has(key) && !index.members.has(key) && directory.startsWith(prefix) && type !== 'null',
   );
+  for (const [key, { position: _, ...member }] of adopted) index.members.set(key, member);
+  return adopted.length === 0 ? texts : index.toTexts();
+}
+
+function layerTextsOf(prefix: string, entries: ReadonlyMap<string, Version>): LayerTexts {
+  const own = [...entries].filter(([key]) => key.startsWith(prefix) && !isBaseKey(key));
+  return { prefix, texts: new Map(own.map(([key, { value }]) => [key, value ?? ''])) };
 }

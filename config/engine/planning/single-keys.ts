@@ -1,6 +1,6 @@
 /* Plans a write of single keys, which must keep the shape of the document around them. */
 
-import { baseKeyOf, chainOf, layerAround } from '../../document/base.ts';
+import { baseKeyOf } from '../../document/base.ts';
 import { isPlaceholder } from '../../document/document.ts';
 import { isJsonObject } from '../../document/json-members.ts';
 import {
@@ -35,18 +35,6 @@ export function keysAround(keys: Iterable<string>, known: Target['entries']): Se
   }
   around.delete('');
   return around;
-}
-
-/** The keys that these keys would override in the bases of their layers, as far as those are known. */
-export function keysInBases(keys: Iterable<string>, known: Target['entries']): string[] {
-  const textOf = (key: string) => known.get(key)?.value;
-  return [...keys].flatMap(key => {
-    const layer = layerAround(key, textOf);
-    if (layer === undefined) return [];
-    return chainOf(layer, textOf)
-      .slice(0, -1)
-      .map(base => base + key.slice(layer.length));
-  });
 }
 
 /** The request is sent as it is, so an unchanged value is a write too. */

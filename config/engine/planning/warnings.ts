@@ -12,19 +12,6 @@ export interface HiddenKey {
   readonly hiddenBy: string;
 }
 
-/** Revision `rev` changed `keys` in a base, together with a layer in `prefix` that would go back to `pastRev` alone. */
-interface SplitDeployment {
-  readonly code: 'deployment-split';
-  readonly rev: number;
-  readonly prefix: string;
-  readonly pastRev: number;
-  /** The prefix that has both, if there is one but `/`. */
-  readonly common?: string;
-  /** Otherwise the changed bases, lowest first. */
-  readonly bases?: readonly string[];
-  readonly hasSecret: boolean;
-}
-
 type Facts =
   /** The value of `hiddenBy` takes the place of `keys` in the document. */
   | { readonly code: 'hidden'; readonly hiddenBy: string }
@@ -46,7 +33,22 @@ type Facts =
   | { readonly code: 'pattern-misses'; readonly pattern: string; readonly pinnedIn?: string }
   | { readonly code: 'pin-lost' }
   | { readonly code: 'pattern-unmatched' }
-  | SplitDeployment
+  /** After a rollback, the members `keys` would not be what they were, since other layers have changed too. */
+  | { readonly code: 'rollback-incomplete' }
+  /** A rollback could not read the layers `keys`, or their past. */
+  | { readonly code: 'rollback-unchecked' }
+  /** `keys` is the source of a promotion, which inherits from `base`. The target does not. */
+  | { readonly code: 'other-base'; readonly base: string; readonly target: string }
+  /** A change would make the environment of each of `keys` violate its schema at that key. */
+  | { readonly code: 'breaks-schema'; readonly reason: string; readonly rule: string }
+  /** The environments `keys` do not get the value that was written to `key` in their base. */
+  | { readonly code: 'overridden'; readonly key: string }
+  /** The layers `keys` name a base that has no key. */
+  | { readonly code: 'base-missing'; readonly base: string }
+  /** The layers `keys` inherit from each other. */
+  | { readonly code: 'base-cycle' }
+  /** The base keys `keys` cannot be parsed. */
+  | { readonly code: 'base-damaged' }
   /** `keys` are layers for which `apply` has written a base, whose key is gone. */
   | { readonly code: 'base-lost' }
   /** An imported source has the base keys `keys`, which are not written. */
@@ -110,16 +112,22 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
   'pin-lost': ({ keys }) =>
     `the new list replaces the old one, and would no longer pin ${listKeys(keys)}; repeat the patterns that stay`,
   'pattern-unmatched': ({ keys }) => `no stored key matches ${listKeys(keys)} yet`,
-  'deployment-split': ({ keys, rev, prefix, pastRev, common, bases = [], hasSecret }) => {
-    const command = (name: string) => `raftline rollback ${quoteForShell(name)} --rev ${pastRev}`;
-    const whole = (name: string) => command(name) + (hasSecret ? ' --include-encrypted' : '');
-    const both =
-      common === undefined
-        ? `run ${bases.map(whole).join(' and ')} first`
-        : `run ${whole(common)} to undo both, with all else in that prefix`;
-    const problem = `revision ${rev} also changed ${listKeys(keys)}, which ${quoteKey(prefix)} inherits, so this would undo half of it`;
-    return `${problem}; ${both}, or ${command(`only:${prefix}`)} to leave the base as it is`;
-  },
+  'rollback-incomplete': ({ keys }) =>
+    `other layers have changed too, so applications would not get the earlier value of ${listKeys(keys)}`,
+  'rollback-unchecked': ({ keys }) =>
+    `the earlier values of ${listKeys(keys)} cannot be read, so inherited values were not checked, and may still be the new ones`,
+  'other-base': ({ keys: [source = ''], base, target }) =>
+    `${quoteKey(source)} inherits from ${quoteKey(base)}, so its own keys would not give ${quoteKey(target)} the same values; to copy those keys all the same, write ${quoteForShell(`only:${source}`)}`,
+  'breaks-schema': ({ keys, reason, rule }) =>
+    `merged over its bases, ${listKeys(keys)} ${reason} (rule "${rule}")`,
+  overridden: ({ keys, key }) =>
+    `${listKeys(keys)} ${keys.length === 1 ? 'overrides' : 'override'} ${quoteKey(key)}, so applications there do not get this value`,
+  'base-missing': ({ keys, base }) =>
+    `no reader can start on ${listKeys(keys)} while its base ${quoteKey(base)} is missing; apply or restore the layers together`,
+  'base-cycle': ({ keys }) =>
+    `no reader can start while the bases of ${listKeys(keys)} form a cycle; apply or restore these layers together`,
+  'base-damaged': ({ keys }) =>
+    `no reader can start while ${listKeys(keys)} is damaged; restore it with raftline apply`,
   'base-skipped': ({ keys }) =>
     `the base in ${listKeys(keys)} is not imported, so readers will not inherit from it; run raftline apply, or import the JSON lines of raftline export`,
   'base-lost': ({ keys }) =>

@@ -12,7 +12,7 @@ import { policiesNear } from '../../document/policy-index.ts';
 import { isSensitive, sensitivePoliciesOf } from '../../document/sensitive.ts';
 import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/token.ts';
 import { kindOfChange, verdictOf } from '../findings/verdicts.ts';
-import { skippedBases } from '../planning/bases.ts';
+import { lostBases, skippedBases } from '../planning/bases.ts';
 import type { Change } from '../planning/change.ts';
 import type { Draft, Goal, PlanPolicy, SkipReason, Target, Version } from '../planning/goals.ts';
 import type { Inheritance } from '../planning/inheritance.ts';
@@ -48,6 +48,7 @@ type Rule = (change: Change) => Iterable<PlanFinding>;
 
 /** A rule runs unless the verdict of its code is `off`. Only the first refusal is reported, so causes come first. */
 const RULES: readonly (readonly [PlanFinding['code'], Rule])[] = [
+  ['base-lost', lostBases],
   ['secret-lost', lostSecrets],
   ['secret-replaced', alsoInherited(replacedSecrets)],
   ['secret-empty', emptySecrets],

@@ -1,7 +1,7 @@
 /* What each writer but `apply` does to the key that names a layer's base. */
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
-import { planUpdate } from '../../../client/config/promote-and-rollback.ts';
+import { planUpdate } from '../../../client/config/copy.ts';
 import { baseKeyOf, formatBase, parseBase } from '../../../config/document/base.ts';
 import { slow } from '../../shared/long.ts';
 import { simulated } from '../../shared/simulated.ts';
@@ -60,7 +60,7 @@ describe(
 
     slow.it('is neither copied nor pruned by a promotion or an update', async () => {
       await run('promote', '/shop/canary/', '/shop/prod/', '--yes');
-      await run('promote', '/shop/canary/', '/shop/new/', '--yes');
+      await run('promote', 'only:/shop/canary/', '/shop/new/', '--yes');
       await run('promote', '/shop/common/', '/shop/canary/', '--prune', '--yes');
       const { plan } = await planUpdate(client, '/shop/prod/', new Map([['pool', '3']]), { prune: true });
       await plan.apply();

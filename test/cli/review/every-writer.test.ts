@@ -4,7 +4,7 @@ import { dirname } from 'node:path';
 import { expect } from 'chai';
 import { createBackend } from '../../../cli/console/backend.ts';
 import type { Client } from '../../../client/client.ts';
-import { planUpdate } from '../../../client/config/promote-and-rollback.ts';
+import { planUpdate } from '../../../client/config/copy.ts';
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { KEPT_VALUE } from '../../../config/document/sensitive.ts';
 import { CIPHERTEXT } from '../../../sim/generator/secrets.ts';

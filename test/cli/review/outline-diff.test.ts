@@ -109,15 +109,10 @@ describe('a changed outline', () => {
       },
     );
 
-    long.it('diff shows it as members on a terminal, and as a key in a pipe', async function () {
-      expect((await cluster.run('diff', '/a/', '/b/')).out).to.include(
-        `~ web/${OUTLINE}: {"port":"number"} -> `,
-      );
-      if (spawnSync('script', ['--version']).status !== 0)
-        skip(this, 'needs script (util-linux) for a pseudo-terminal');
-      const command = `'${process.execPath}' '${PROGRAM}' diff /a/ /b/ --timeout 50s --address ${cluster.address('n1')}`;
-      const { stdout } = await promisify(execFile)('script', ['--quiet', '--command', command, '/dev/null']);
-      expect(stdout).to.include('~ members of web/\r\n    port: 80 → "80"\r\n').and.not.include(OUTLINE);
+    it('diff shows it as members, and with --json as a key', async () => {
+      const { out } = await cluster.run('diff', '/a/', '/b/');
+      expect(out).to.include('~ members of web/\n    port: 80 → "80"\n').and.not.include(OUTLINE);
+      expect((await cluster.run('diff', '/a/', '/b/', '--json')).out).to.include(`"path":"web/${OUTLINE}"`);
     });
 
     long.it('the dry run of an import shows it as members on a terminal', async function () {

@@ -110,23 +110,25 @@ slow.describe(
       });
     });
 
-    async function applyChain(): Promise<void> {
+    async function applyChain(further = ''): Promise<void> {
       const layers = `
   /shop/common/: { file: a.yaml }
   /shop/production/: { file: b.yaml, base: /shop/common/ }
   /shop/canary/: { file: b.yaml, base: /shop/production/ }`;
       fileWith(1);
       cluster.write('b.yaml', 'workers: 2');
-      await cluster.run('apply', '--file', cluster.write('raftline.yaml', `layers:${layers}`));
+      await cluster.run('apply', '--file', cluster.write('raftline.yaml', `layers:${layers}${further}`));
     }
 
-    it('set takes 5 in an applied layer with a base, and one more for each further base', async () => {
-      await applyChain();
+    it('set takes 6 in any layer of a chain, even with a schema to check', async () => {
+      cluster.write('schema.json', '{"required": ["debug"]}');
+      await applyChain('\n  /shop/trial/: { file: b.yaml, base: /shop/canary/ }\nschema: schema.json');
       expect({
         ownKey: await roundTripsOf('set', '/shop/production/workers', '3'),
         override: await roundTripsOf('set', '/shop/production/db/pool', '3'),
-        overTwoBases: await roundTripsOf('set', '/shop/canary/db/host', 'other'),
-      }).to.deep.equal({ ownKey: 5, override: 5, overTwoBases: 6 });
+        overThreeBases: await roundTripsOf('set', '/shop/trial/db/host', 'other'),
+        base: await roundTripsOf('set', '/shop/common/db/host', 'other'),
+      }).to.deep.equal({ ownKey: 6, override: 6, overThreeBases: 6, base: 6 });
     });
 
     it('get and list take 3', async () => {

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import { planPromote, planRollback } from '../../../client/config/promote-and-rollback.ts';
+import { planPromote } from '../../../client/config/promote.ts';
+import { planRollback } from '../../../client/config/rollback.ts';
 import { contextsByClient } from '../../../client/context/context.ts';
 import { diff } from '../../../client/keys/diff.ts';
 import { resolveScopes } from '../../../client/keys/key-selection.ts';

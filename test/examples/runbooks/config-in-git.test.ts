@@ -177,6 +177,15 @@ long.describe('the guide to configuration in git', function () {
       append('production.yaml', line);
       await merge();
     });
+    await follow('In an incident', async steps => {
+      const { mod } = JSON.parse(await sh('raftline set /shop/common/db/port 5433 --json'));
+      const past = { REV: String(mod - 1) };
+      expect(await sh(steps.next())).to.include('db/port\t5433\t/shop/common/');
+      expect(await sh(steps.next())).to.include('/shop/common/db/port\t5433\t5432');
+      expect((await attempt(steps.next(past))).out).to.include('~ db/port: 5432 -> 5433');
+      const { err } = await attempt(steps.next(past));
+      expect(await sh(err.trim().split('\n').at(-1) ?? '')).to.include('~ db/port: 5433 -> 5432');
+    });
     await follow('Make an emergency change', async steps => {
       const set = steps.next();
       await sh(set);

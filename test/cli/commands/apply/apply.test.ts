@@ -257,9 +257,9 @@ describe(
         expect(await repo.apply()).to.include('nothing was written');
       });
 
-      for (const prefix of ['/canary/', '/'])
+      for (const prefix of ['only:/canary/', '/'])
         long.it(`keeps that outline through a rollback of ${prefix} to before it`, async () => {
-          const { mod } = await client.set('/first', '');
+          const { mod } = await client.set('/common/size', '10');
           repo.write({ 'prod.yaml': 'db: { host: pg }\ncache: {}' });
           await repo.apply();
           await client.set('/canary/size', '5');

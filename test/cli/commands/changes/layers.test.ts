@@ -4,8 +4,9 @@ import type { Client } from '../../../../client/client.ts';
 import { baseKeyOf, formatBase } from '../../../../config/document/base.ts';
 import { logIn } from '../../../shared/features.ts';
 import { slow } from '../../../shared/long.ts';
-import { simulated } from '../../../shared/simulated.ts';
+import { advance, simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
+import { collectProcessWarnings } from '../../../shared/warnings.ts';
 import { Repository } from '../apply/repository.ts';
 
 describe(
@@ -13,6 +14,7 @@ describe(
   simulated(() => {
     const cluster = TestCluster.forEachTest({ nodes: 1 });
     const repository = new Repository(cluster);
+    const warnings = collectProcessWarnings(/inherited values were not checked/);
     let client: Client;
 
     /** Resolves with the revision after it. */
@@ -43,15 +45,24 @@ layers:
       expect(status, err).to.equal(0);
     }
 
-    /** Resolves with the arguments of each rollback that the refusal names. */
-    async function stops(prefix: string, rev: number): Promise<string[][]> {
+    /** Resolves with the lines of commands that the refusal offers, without `raftline rollback` and the revision. */
+    async function stops(prefix: string, rev: number, ...flags: string[]): Promise<string[]> {
       const before = await client.ping();
-      const { status, err } = await cluster.run('rollback', prefix, `--rev=${rev}`, '--yes');
+      const { status, err } = await cluster.run('rollback', prefix, `--rev=${rev}`, '--yes', ...flags);
       expect({ status, rev: (await client.ping()).rev }, err).to.deep.equal({ status: 2, rev: before.rev });
-      expect(err).to.include('would undo half of it');
-      const commands = err.matchAll(/raftline rollback (\S+ --rev \d+(?: --include-encrypted)?)/g);
-      return Array.from(commands, ([, args = '']) => args.split(' '));
+      expect(err).to.include('would not get the earlier value');
+      return Array.from(err.matchAll(/^ {2}(raftline .*)$/gm), ([, line = '']) =>
+        line.replaceAll('raftline rollback ', '').replaceAll(` --rev ${rev}`, ''),
+      );
     }
+
+    /** Runs a line from `stops`. */
+    async function paste(line: string | undefined, rev: number): Promise<void> {
+      for (const command of String(line).split(' && ')) await passes(...command.split(' '), `--rev=${rev}`);
+    }
+
+    const shown = async (prefix: string, ...flags: string[]) =>
+      (await cluster.run('show', prefix, ...flags)).out;
 
     const databaseIn = async (parent: string) => ({
       name: (await client.get(`${parent}common/db/name`)).value,
@@ -63,37 +74,92 @@ layers:
       useLayersIn('/shop/');
     });
 
-    it('stops before it gives the old host the new name, and names the rollback of both layers', async () => {
-      const rev = await deployTwice();
-      const [both = []] = await stops('/shop/prod/', rev);
-      expect(both).to.deep.equal(['/shop/', '--rev', `${rev}`]);
-      await passes(...both);
-      expect(await databaseIn('/shop/')).to.deep.equal({ name: 'old', host: 'old' });
+    it('stops if only a base has changed, and prints the rollback of that base', async () => {
+      const rev = await deploy('size: 1', 'host: pg');
+      await deploy('size: 2', 'host: pg');
+      const ways = await stops('/shop/prod/', rev);
+      expect(ways).to.deep.equal(['/shop/common/']);
+      await paste(ways[0], rev);
+      expect(await shown('/shop/prod/size')).to.equal('size\t1\t/shop/common/\n');
     });
 
-    slow.it('names the rollback of the layer alone', async () => {
-      const [, alone = []] = await stops('/shop/prod', await deployTwice());
-      await passes(...alone);
-      expect(await databaseIn('/shop/')).to.deep.equal({ name: 'new', host: 'old' });
-    });
+    for (const [way, expected] of [
+      ['/shop/', { name: 'old', host: 'old' }],
+      ['only:/shop/common/ && only:/shop/prod/', { name: 'old', host: 'old' }],
+      ['only:/shop/prod/', { name: 'new', host: 'old' }],
+    ] as const)
+      slow.it(`stops before it gives the old host the new name, and offers ${way}`, async () => {
+        const rev = await deployTwice();
+        expect(await stops('/shop/prod', rev)).to.include(way);
+        await paste(way, rev);
+        expect(await databaseIn('/shop/')).to.deep.equal(expected);
+      });
 
     slow.it('stops for a section of a layer only if that section inherits the changed value', async () => {
       const rev = await deploy('db: {name: old}', '{db: {host: old}, cache: {size: 1}}');
       await deploy('db: {name: new}', '{db: {host: new}, cache: {size: 2}}');
       await passes('/shop/prod/cache/', `--rev=${rev}`);
-      const commands = await stops('/shop/prod/db', rev);
-      expect(commands.map(([prefix]) => prefix)).to.deep.equal(['/shop/', 'only:/shop/prod/db/']);
+      expect((await stops('/shop/prod/db', rev)).slice(1)).to.deep.equal([
+        'only:/shop/common/db/ && only:/shop/prod/db/',
+        'only:/shop/prod/db/',
+      ]);
     });
 
-    slow.it('names the bases, lowest first, if the common prefix is the whole store', async () => {
+    slow.it(
+      'offers the key of the base for an inherited key, and calls an unchanged one up to date',
+      async () => {
+        const rev = await deploy('{a: 1, b: 1, c: 1}', 'd: 1');
+        await deploy('{a: 2, b: 2, c: 1}', 'd: 1');
+        await passes('/shop/prod/c', `--rev=${rev}`);
+        const ways = await stops('/shop/prod/a', rev);
+        expect(ways).to.deep.equal(['/shop/common/a']);
+        await paste(ways[0], rev);
+        expect((await shown('/shop/common/')).replaceAll('\t/shop/common/', '')).to.equal(
+          'a\t1\nb\t2\nc\t1\n',
+        );
+      },
+    );
+
+    slow.it('names the layers, lowest first, if the common prefix is the whole store', async () => {
       useLayersIn('/');
       const rev = await deploy('db: {name: old}', 'db: {host: old}', 'size: 1');
       await deploy('db: {name: new}', 'db: {host: new}', 'size: 2');
-      const commands = await stops('/canary/', rev);
-      expect(commands.map(([prefix]) => prefix)).to.deep.equal(['/common/', '/prod/', 'only:/canary/']);
-      for (const args of commands.slice(0, 2)) await passes(...args);
-      await passes('/canary/', `--rev=${rev}`);
-      expect(await databaseIn('/')).to.deep.equal({ name: 'old', host: 'old' });
+      const ways = await stops('/canary/', rev);
+      expect(ways).to.deep.equal(['only:/common/ && only:/prod/ && only:/canary/', 'only:/canary/']);
+      await paste(ways[0], rev);
+      expect(await shown('/canary/')).to.equal(await shown('/canary/', `--rev=${rev}`));
+    });
+
+    slow.it(
+      'stops the rollback of a base that would take a moved member away, and restores it first',
+      async () => {
+        repository.write({ 'schema.json': '{"required": ["b"]}' });
+        repository.replace('raftline.yaml', 'file: prod.yaml', 'file: prod.yaml, schema: schema.json');
+        const rev = await deploy('a: 1', '{b: 1, c: 1}');
+        await deploy('{a: 1, b: 1}', 'c: 1');
+        const [, byLayer] = await stops('/shop/common/', rev);
+        expect(byLayer).to.equal('only:/shop/prod/ && only:/shop/common/');
+        await paste(byLayer, rev);
+        expect(await shown('/shop/prod/b')).to.equal('b\t1\t/shop/prod/\n');
+      },
+    );
+
+    slow.it('passes over an excluded path, and repeats the pattern for the others', async () => {
+      const rev = await deploy('{a: 1, b: 1}', 'c: 1');
+      await deploy('{a: 2, b: 2}', 'c: 1');
+      await passes('/shop/prod/', `--rev=${rev}`, '--exclude=a,b');
+      expect(await stops('/shop/prod/', rev, '--exclude=a')).to.deep.equal(['/shop/common/ --exclude a']);
+    });
+
+    slow.it('prints the exact time in place of a relative one', async () => {
+      await deploy('size: 1', 'host: pg');
+      await advance(60_000);
+      await deploy('size: 2', 'host: pg');
+      const { err } = await cluster.run('rollback', '/shop/prod/', '--at=30s');
+      const [, args = ''] = /^ {2}raftline rollback (.*)$/m.exec(err) ?? [];
+      await advance(60_000);
+      await passes(...args.split(' '));
+      expect(await client.get('/shop/common/size')).to.include({ value: '1' });
     });
 
     slow.it('names a rollback that restores an inherited secret', async () => {
@@ -101,8 +167,8 @@ layers:
       const rev = await deploy(`password: ${await repository.token('old')}`, 'user: old');
       const { value } = await client.get('/shop/common/password');
       await deploy(`password: ${await repository.token('new')}`, 'user: new');
-      const [both = []] = await stops('/shop/prod/', rev);
-      await passes(...both);
+      const [, byLayer] = await stops('/shop/prod/', rev);
+      await paste(byLayer, rev);
       expect(await client.get('/shop/common/password')).to.include({ value });
     });
 
@@ -121,7 +187,8 @@ layers:
         client.planRollback('/shop/prod/', rev),
         client.namespace('/shop/').planRollback('/prod/', rev),
       ].map(planning => planning.then(() => 'no refusal', String));
-      for (const refusal of await Promise.all(refusals)) expect(refusal).to.include('would undo half of it');
+      for (const refusal of await Promise.all(refusals))
+        expect(refusal).to.include('would not get the earlier value');
       await (await client.planRollback('only:/shop/prod/', rev)).apply();
       expect(await databaseIn('/shop/')).to.deep.equal({ name: 'new', host: 'old' });
     });
@@ -131,6 +198,7 @@ layers:
       await deploy('a: 1', '{b: 2, common: {c: 2}}');
       await (await client.namespace('/shop/prod/').planRollback('/', rev)).apply();
       expect(await client.get('/shop/prod/common/c')).to.include({ value: '1' });
+      expect(warnings).to.have.lengthOf(1);
     });
 
     for (const [change, common, prod] of [
@@ -146,11 +214,11 @@ layers:
         await stops('/shop/prod/', rev);
       });
 
-    slow.it('passes if the base has changed only in revisions of its own', async () => {
+    slow.it('stops if the base has changed in a revision of its own', async () => {
       const rev = await deploy('{a: 1, b: 1}', 'b: 1');
       await deploy('{a: 2, b: 1}', 'b: 1');
       await deploy('{a: 2, b: 1}', 'b: 2');
-      await passes('/shop/prod/', `--rev=${rev}`);
+      await stops('/shop/prod/', rev);
     });
 
     slow.it('passes if the restored layer overrides the changed value', async () => {
@@ -165,16 +233,11 @@ layers:
       await passes('/shop/prod/', `--rev=${rev}`);
     });
 
-    slow.it('passes if the shared revision only wrote the first base key', async () => {
+    slow.it('passes if the base has only got its first base key', async () => {
       const { rev } = await client.txn({
         then: ['a', 'b'].map(name => ({ op: 'set', key: `/${name}/${name}`, value: '1' })),
       });
-      await client.txn({
-        then: [
-          { op: 'set', key: '/a/a', value: '2' },
-          { op: 'set', key: baseKeyOf('/b/'), value: formatBase('/b/', '/a/') },
-        ],
-      });
+      await client.set(baseKeyOf('/b/'), formatBase('/b/', '/a/'));
       await client.set('/b/b', '2');
       await passes('/b/', `--rev=${rev}`);
     });
@@ -186,10 +249,12 @@ layers:
       expect(await databaseIn('/shop/')).to.deep.equal({ name: 'old', host: 'old' });
     });
 
-    slow.it('passes if the user may not read the base', async () => {
+    slow.it('passes if the user may not read the base, and says what it could not check', async () => {
       const rev = await deployTwice();
       await logIn(cluster, { write: ['/shop/prod/'] });
-      await passes('/shop/prod/', `--rev=${rev}`);
+      const { status, err } = await cluster.run('rollback', '/shop/prod/', `--rev=${rev}`);
+      expect(err).to.include('"/shop/common/" cannot be read, so inherited values were not checked');
+      expect(status).to.equal(0);
     });
   }),
 );

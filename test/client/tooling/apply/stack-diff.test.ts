@@ -1,17 +1,17 @@
 import { expect } from 'chai';
-import { Excerpts } from '../../../../client/tooling/apply/excerpts.ts';
-import {
-  diffMembers,
-  flatMembersOf,
-  type LayerTexts,
-  type MemberChange,
-  mergedMembersOf,
-  typedTextOf,
-} from '../../../../client/tooling/apply/members.ts';
+import { Excerpts } from '../../../../client/config/excerpts.ts';
+import { flatMembersOf } from '../../../../client/tooling/apply/members.ts';
 import { diffStacks } from '../../../../client/tooling/apply/stack-diff.ts';
 import { flatten } from '../../../../config/document/flatten.ts';
 import { isOutline } from '../../../../config/document/outline.ts';
 import { type ConfigMap, parsePlainJson, treeOf } from '../../../../config/document/tree.ts';
+import {
+  diffMembers,
+  type LayerTexts,
+  type MemberChange,
+  mergedMembersOf,
+  typedTextOf,
+} from '../../../../config/engine/environment.ts';
 import { Rng } from '../../../../sim/core/rng.ts';
 import { slow } from '../../../shared/long.ts';
 

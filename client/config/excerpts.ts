@@ -8,9 +8,9 @@ import {
   formatOutline,
   isOutline,
   parseOutline,
-} from '../../../config/document/outline.ts';
-import { parentsOf, rootKeyOf } from '../../../config/document/paths.ts';
-import type { LayerTexts, MemberChange, Texts } from './members.ts';
+} from '../../config/document/outline.ts';
+import { parentsOf, rootKeyOf } from '../../config/document/paths.ts';
+import type { LayerTexts, MemberChange, Texts } from '../../config/engine/environment.ts';
 
 /** The paths of the members that change in a layer, and those of its keys, since a hidden key is no member. */
 export function changedPathsOf(

@@ -1,5 +1,3 @@
-/* The goals of a rollback, a promotion and an update. They differ only in where the new values come from. */
-
 import { copyOuterOutlines, OutlineIndex } from '../../config/document/outline-index.ts';
 import type { CopyGoal, HiddenKey, Version } from '../../config/engine/plan.ts';
 import { endsWithName } from '../../src/wire/text.ts';
@@ -7,16 +5,12 @@ import type { ClientContext } from '../context/context.ts';
 import { warnOfFindings } from '../context/report.ts';
 import { localError } from '../errors.ts';
 import { Exclusion } from '../keys/exclusion.ts';
-import { baseOf, isSelected, type KeySelection } from '../keys/key-selection.ts';
-import { type KeyState, readPastState, readState } from '../keys/key-state.ts';
-import { type SelectionOptions, selectScopes } from '../keys/name-neighbours.ts';
+import { isSelected } from '../keys/key-selection.ts';
+import { type KeyState, readState } from '../keys/key-state.ts';
+import type { SelectionOptions } from '../keys/name-neighbours.ts';
 import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
-import { parseOnly } from '../views/layer-names.ts';
 import { changePlanOf, type PlanWithFindings, type ReviewablePlan } from './change-plan.ts';
-import { judge } from './review.ts';
-import { findSplitDeployment } from './split-deployment.ts';
-import { findSplitRevision } from './split-revision.ts';
 import { contextOfClient, identityFrom, targetOf } from './target.ts';
 
 export interface PlanOptions extends SelectionOptions {
@@ -67,70 +61,6 @@ export async function withWarnings(
   return plan;
 }
 
-/** A layer goes back without its bases if its name begins with `only:`, or `isAlone` says that it did. */
-export async function planRollback(
-  client: object,
-  name: KeySelection,
-  when: number | Date,
-  settings: PlanOptions = {},
-  isAlone = false,
-): Promise<PlanWithFindings> {
-  const only = typeof name === 'string' && !isAlone ? parseOnly(name) : undefined;
-  const keys = only?.prefix ?? name;
-  const context = contextOfClient(client);
-  if (typeof when !== 'number' && !(when instanceof Date))
-    throw localError('BAD_REQUEST', 'a rollback needs a revision or a Date', { op: 'range' });
-  const [exclusion, options] = [new Exclusion(settings.exclude), callOptionsOf(settings)];
-  const [scope] = await selectScopes(context, [keys], settings.plainPrefix, options, when);
-  const target = await readState(context, scope, options);
-  const past = await readPastState(context, target, when, options, exclusion, 'rollback');
-  const outerOutlines = await outerOutlinesOf(context, past, target.base, options);
-  const { entries, skippedPaths } = past;
-  const source = { kind: 'rollback', entries, skippedPaths, outerOutlines, removes: () => true } as const;
-  const planned = await planCopy(context, target, source, exclusion, settings);
-  judge('rollback', await findSplitRevision(context, past, planned.plan, options));
-  if (isAlone || only?.isAlone) return planned;
-  const rollback = {
-    present: target,
-    pastRev: past.rev,
-    plan: planned.plan,
-    identity: identityFrom(context, settings),
-  };
-  judge('rollback', await findSplitDeployment(context, rollback, options));
-  return planned;
-}
-
-export async function planPromote(
-  client: object,
-  sourceKeys: KeySelection,
-  targetKeys: KeySelection,
-  { prune = false, ...settings }: PromoteOptions = {},
-): Promise<PlanWithFindings> {
-  const context = contextOfClient(client);
-  const [exclusion, options] = [new Exclusion(settings.exclude), callOptionsOf(settings)];
-  const [from, to] = await selectScopes(context, [sourceKeys, targetKeys], settings.plainPrefix, options);
-  const [fromBase, toBase] = [from, to].map(({ keys }) => context.canonicalKey(baseOf(keys))) as [
-    string,
-    string,
-  ];
-  if (contains(from.keys, fromBase, toBase) || contains(to.keys, toBase, fromBase))
-    throw localError('BAD_REQUEST', `${fromBase} and ${toBase} overlap`, { op: 'range' });
-  const source = await readState(context, from, options);
-  const { entries } = source;
-  const target = await readState(context, to, options);
-  // With `prune`, a mistyped source would empty the target.
-  if (entries.size === 0)
-    throw localError('KEY_NOT_FOUND', `${from.base} has no keys to promote`, { op: 'range' });
-  const outerOutlines = await outerOutlinesOf(context, source, target.base, options);
-  return planCopy(
-    context,
-    target,
-    { kind: 'promote', entries, outerOutlines, sourceBase: source.base, removes: () => prune },
-    exclusion,
-    settings,
-  );
-}
-
 export async function planUpdate(
   client: object,
   prefix: string,
@@ -156,7 +86,7 @@ export async function planUpdate(
   return planCopy(context, target, { kind: 'update', entries, namedRemovals, removes }, exclusion, settings);
 }
 
-async function planCopy(
+export async function planCopy(
   context: ClientContext,
   state: KeyState,
   { entries, removes, skippedPaths = [], ...source }: Source,
@@ -186,17 +116,12 @@ async function planCopy(
   return changePlanOf(context, state, target, goal, { identity, exclusion, unmatchedPatterns, options });
 }
 
-function callOptionsOf(settings: PlanOptions): CallOptions {
+export function callOptionsOf(settings: PlanOptions): CallOptions {
   const { exclude, onHidden, plainPrefix, includeEncrypted, identity, ...options } = settings;
   return options;
 }
 
-/** Whether a selection, whose keys begin with `base`, includes a key. */
-function contains(keys: KeySelection, base: string, key: string): boolean {
-  return isSelected(typeof keys === 'string' ? base : { ...keys, key: base }, key);
-}
-
-async function outerOutlinesOf(
+export async function outerOutlinesOf(
   context: ClientContext,
   { keys, base, rev }: KeyState,
   targetBase: string,
@@ -209,7 +134,7 @@ async function outerOutlinesOf(
 }
 
 /** The paths that a pattern can match, with their values. They include the members that only an outline lists. */
-function knownPathsOf(
+export function knownPathsOf(
   entries: ReadonlyMap<string, Version>,
 ): (readonly [path: string, value: string | null])[] {
   const { values, members, directories } = new OutlineIndex(

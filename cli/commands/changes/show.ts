@@ -1,0 +1,57 @@
+import { baseOf } from '../../../client/keys/key-selection.ts';
+import { findLayer, readEnvironment } from '../../../client/tooling/read/environment.ts';
+import { parseOnly } from '../../../client/views/layer-names.ts';
+import { KEPT_VALUE } from '../../../config/document/sensitive.ts';
+import { loadJsonParser } from '../../formats/settings.ts';
+import { describePast, PAST_FLAGS, resolvePast } from '../../options/past.ts';
+import { clientCommand, reportNoResult } from '../../program/command-context.ts';
+import { print, printTable, quoteIfNeeded } from '../../program/output.ts';
+import { readShownMembers } from '../../review/members.ts';
+import { selectKeys } from './selection.ts';
+
+export const show = clientCommand({
+  name: 'show',
+  about: 'prints the values that an application gets, and their layers',
+  usage: 'show [only:]PREFIX [--rev REV | --at TIME] [--json]',
+  details: `Reads the environment: a layer merged over its bases. PREFIX may also be a section, one key or a plain prefix. With only:PREFIX,
+the bases are left out.
+
+Prints one line per value: its path, the value, and the layer that it comes from. Secrets are masked, so no identity is needed.
+Exits with 1 if there is no value, or if an application would refuse to start because of a base.
+
+  raftline show /shop/production/
+  raftline show /shop/production/db/ --at 10m
+  raftline show /shop/production/pageSize --json | jq -r .value`,
+  flags: { ...PAST_FLAGS, json: { type: 'boolean', about: 'print a JSON object for each value' } },
+  arity: [1, 1],
+  isListing: () => true,
+  async perform(invocation, { client, signal }) {
+    const { prefix, isAlone } = parseOnly(invocation.args[0] ?? '');
+    const when = await resolvePast('show', invocation, client, prefix);
+    const [keys = ''] = await selectKeys('show', client, [prefix], when);
+    const layer = isAlone ? undefined : await findLayer(client, baseOf(keys), when, { signal });
+    const parseJson = await loadJsonParser();
+    const environment = await readEnvironment(client, {
+      keys,
+      layer,
+      when,
+      includesLeased: true,
+      parseJson,
+      signal,
+    });
+    const members = await readShownMembers(client, environment);
+    if (members.length === 0) {
+      const problem = when === undefined ? 'has no values' : `had no values ${describePast(when)}`;
+      return reportNoResult(invocation, `show: ${quoteIfNeeded(prefix)} ${problem}`);
+    }
+    if (invocation.flags.json) await print(members.map(member => JSON.stringify(member)).join('\n'));
+    else
+      await printTable(
+        ['PATH', 'VALUE', 'LAYER'],
+        members.map(({ path, value = KEPT_VALUE, layer }) =>
+          [path, value, layer].map(text => quoteIfNeeded(text)),
+        ),
+      );
+    return 0;
+  },
+});

@@ -1,0 +1,142 @@
+/* Reads a layer with its bases: as it is, as it was, or as it would be after a change. */
+
+import { layerOfBaseKey } from '../../config/document/base.ts';
+import { findBrokenChain, type LayerTexts, type Texts } from '../../config/engine/environment.ts';
+import type { Finding } from '../../config/engine/findings.ts';
+import type { Version } from '../../config/engine/plan.ts';
+import type { ClientContext } from '../context/context.ts';
+import { localError } from '../errors.ts';
+import { baseOf, type KeySelection } from '../keys/key-selection.ts';
+import { readPastState, readState } from '../keys/key-state.ts';
+import type { CallOptions } from '../options.ts';
+import { ignoreUnreadable, readChains } from './bases.ts';
+
+/** The keys without a lease that have a prefix, in one state of the store. It rejects if they cannot be read. */
+export type LayerSource = (prefix: string) => Promise<Texts>;
+
+/** New texts by key. A null removes its key. */
+export type Writes = ReadonlyMap<string, string | null>;
+
+/** The store at a revision or a time, or else as its first read finds it. It reads keys on demand, and only once. */
+export class Snapshot {
+  /** The keys with a lease that the reads so far have left out. */
+  readonly leased = new Map<string, string>();
+  /** The revision of the first read. */
+  rev: number | undefined;
+  readonly #context: ClientContext;
+  readonly #options: CallOptions;
+  readonly #when: number | Date | undefined;
+  readonly #reads = new Map<string, Promise<Texts>>();
+
+  constructor(context: ClientContext, options: CallOptions = {}, when?: number | Date) {
+    this.#context = context;
+    this.#options = options;
+    this.#when = when;
+  }
+
+  readonly read = (keys: KeySelection): Promise<Texts> =>
+    this.#reads.getOrInsertComputed(JSON.stringify(keys), () => this.#load(keys));
+
+  async #load(keys: KeySelection): Promise<Texts> {
+    const [context, options, when, base] = [this.#context, this.#options, this.#when, baseOf(keys)];
+    // The path of a base outside a namespace has no leading slash, and would name a section inside it.
+    if (context.canonicalKey(base) !== base)
+      throw localError('BAD_REQUEST', `${base} is outside this namespace`, { op: 'range' });
+    const present = await readState(
+      context,
+      { keys, base },
+      options,
+      when === undefined ? this.rev : undefined,
+    );
+    const { rev, entries } =
+      when === undefined ? present : await readPastState(context, present, when, options);
+    this.rev ??= rev;
+    const texts = new Map<string, string>();
+    for (const { key, value, lease } of entries.values())
+      (lease === undefined ? texts : this.leased).set(key, value ?? '');
+    return texts;
+  }
+}
+
+/** The same store after a change. `removes` applies before `writes`. */
+export function afterChange(
+  source: LayerSource,
+  writes: Writes,
+  removes: (key: string) => boolean = () => false,
+): LayerSource {
+  return async prefix => {
+    const texts = new Map([...(await source(prefix))].filter(([key]) => !removes(key)));
+    for (const [key, text] of writes)
+      if (text === null) texts.delete(key);
+      else if (key.startsWith(prefix)) texts.set(key, text);
+    return texts;
+  };
+}
+
+/** A layer over its bases, lowest first. */
+export async function readStack(layer: string, source: LayerSource): Promise<LayerTexts[]> {
+  const stack: LayerTexts[] = [];
+  await readChains([layer], async ([prefix = '']) => {
+    const texts = await source(prefix);
+    stack.unshift({ prefix, texts });
+    return texts;
+  });
+  return stack;
+}
+
+/** The `baseEntries` of a target that has these base keys. A base that the user may not read ends its chain. */
+export async function readBaseEntries(baseKeys: Texts, source: LayerSource): Promise<Map<string, Version>> {
+  const texts = new Map(baseKeys);
+  const layers = [...baseKeys.keys()].flatMap(key => layerOfBaseKey(key) ?? []);
+  const read = new Set<string>();
+  const add = async (prefixes: readonly string[]): Promise<Texts> => {
+    for (const prefix of prefixes) read.add(prefix);
+    for (const found of await Promise.all(prefixes.map(prefix => source(prefix).catch(ignoreUnreadable))))
+      for (const [key, text] of found ?? []) texts.set(key, text);
+    return texts;
+  };
+  const chains = await readChains(layers, next => add(next.filter(prefix => !layers.includes(prefix))));
+  await add(chains.flatMap(chain => chain.slice(0, -1)).filter(prefix => !read.has(prefix)));
+  return new Map([...texts].map(([key, value]) => [key, { value }]));
+}
+
+/** A layer over its bases, before and after a change. */
+export interface ChangedEnvironment {
+  readonly layer: string;
+  readonly before: readonly LayerTexts[];
+  readonly after: readonly LayerTexts[];
+  /** That of the layer's policy, if the caller has read it. */
+  readonly schema?: string | undefined;
+}
+
+/** Leaves out the environments that the user may not read. */
+export async function readChangedEnvironments(
+  layers: Iterable<string>,
+  now: LayerSource,
+  next: LayerSource,
+): Promise<ChangedEnvironment[]> {
+  const environments = await Promise.all(
+    [...new Set(layers)].map(layer =>
+      Promise.all([readStack(layer, now), readStack(layer, next)]).then(
+        ([before, after]) => ({ layer, before, after }),
+        ignoreUnreadable,
+      ),
+    ),
+  );
+  return environments.filter(environment => environment !== undefined);
+}
+
+/** The chains on which no reader would start after a change, unless they were broken in the same way before. */
+export function findNewlyBrokenChains(environments: readonly ChangedEnvironment[]): Finding[] {
+  // The layers of a cycle each find it, in an order of their own.
+  const idOf = (finding: Finding | undefined) =>
+    JSON.stringify(finding && { ...finding, keys: finding.keys.toSorted() });
+  const known = new Set(environments.map(({ before }) => idOf(findBrokenChain(before))));
+  return environments
+    .flatMap(({ after }) => findBrokenChain(after) ?? [])
+    .filter(finding => !known.has(idOf(finding)));
+}
+
+export function topOf(chain: readonly string[]): string {
+  return chain.at(-1) as string;
+}

@@ -1,0 +1,269 @@
+/*
+ * A rollback restores the keys of one selection, but applications merge several layers. So its result is compared with that
+ * of rolling every layer back. If the two differ at a path that the rollback selects or changes, the rollback stops.
+ */
+
+import { isDeepStrictEqual } from 'node:util';
+import { baseKeyOf, isBaseKey, layerOfBaseKey } from '../../config/document/base.ts';
+import { parentsOf } from '../../config/document/paths.ts';
+import { parsePlainJson } from '../../config/document/tree.ts';
+import {
+  diffMembers,
+  type FlatMembers,
+  type LayerTexts,
+  type MemberChange,
+  mergedMembersOf,
+  type Texts,
+} from '../../config/engine/environment.ts';
+import type { Finding } from '../../config/engine/findings.ts';
+import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
+import type { Identity } from '../age/identity.ts';
+import type { ClientContext } from '../context/context.ts';
+import { Exclusion } from '../keys/exclusion.ts';
+import { baseOf, isSelected, type KeySelection } from '../keys/key-selection.ts';
+import { textsOf } from '../keys/surroundings.ts';
+import type { CallOptions } from '../options.ts';
+import { baseKeysIn, ignoreUnreadable, readChainsThrough } from './bases.ts';
+import {
+  afterChange,
+  findNewlyBrokenChains,
+  type LayerSource,
+  readChangedEnvironments,
+  readStack,
+  Snapshot,
+  topOf,
+  type Writes,
+} from './environments.ts';
+import type { Policy } from './policies.ts';
+import { withoutReencryptions } from './target.ts';
+
+/** What one rollback restores. */
+export interface RollbackPart {
+  readonly keys: KeySelection;
+  readonly exclude: readonly string[];
+  readonly includesEncrypted: boolean;
+}
+
+/** A planned rollback. Its keys are spelled as in the policies. */
+export interface PlannedRollback extends RollbackPart {
+  readonly when: number | Date;
+  readonly writes: Writes;
+  /** With it, a secret that was only encrypted again is no difference. */
+  readonly identity: Identity | undefined;
+}
+
+/** An environment that would not get its earlier members at some paths. */
+interface Mismatch {
+  readonly layer: string;
+  readonly paths: readonly string[];
+  /** Its layers after the rollback, and those that it should have. */
+  readonly prefixes: ReadonlySet<string>;
+}
+
+export class RollbackReview {
+  readonly #context: ClientContext;
+  readonly #rollback: PlannedRollback;
+  readonly #policies: readonly Policy[];
+  readonly #options: CallOptions;
+  readonly #now: LayerSource;
+  readonly #past: LayerSource;
+  readonly #result: LayerSource;
+  readonly #unreadable = new Set<string>();
+  readonly #completeLayers = new Map<string, Promise<Texts>>();
+  readonly #chains = new Map<string, Promise<string[][]>>();
+
+  constructor(
+    context: ClientContext,
+    rollback: PlannedRollback,
+    policies: readonly Policy[],
+    options: CallOptions,
+  ) {
+    this.#context = context;
+    this.#rollback = rollback;
+    this.#policies = policies;
+    this.#options = options;
+    this.#now = this.#notingUnreadable(new Snapshot(context, options));
+    this.#past = this.#notingUnreadable(new Snapshot(context, options, rollback.when));
+    this.#result = afterChange(this.#now, rollback.writes);
+  }
+
+  async findBrokenChains(): Promise<Finding[]> {
+    const layers = await this.#layersAffectedBy([this.#rollback]);
+    return findNewlyBrokenChains(await readChangedEnvironments(layers, this.#now, this.#result));
+  }
+
+  /** The members that would not get their earlier values, and the layers that could not be checked. */
+  async findStrayMembers(): Promise<Finding[]> {
+    const mismatches = await this.#findMismatches([this.#rollback]);
+    const keys = mismatches.flatMap(({ layer, paths }) => paths.map(path => layer + path));
+    return [
+      { code: 'rollback-incomplete', keys },
+      { code: 'rollback-unchecked', keys: [...this.#unreadable] },
+    ];
+  }
+
+  /** The rollbacks that together leave no stray member, in the order in which to run them. */
+  async completeParts(): Promise<RollbackPart[]> {
+    const requested = this.#rollback;
+    const parts: RollbackPart[] = [requested];
+    const covers = (outer: RollbackPart, inner: RollbackPart) => isSelected(outer.keys, baseOf(inner.keys));
+    for (let count = 0; count < parts.length;) {
+      count = parts.length;
+      const state = this.#stateAfter(parts);
+      for (const { paths, prefixes } of await this.#findMismatches(parts))
+        for (const prefix of prefixes) {
+          const part = await this.#findLaggingPart(prefix, paths, state);
+          if (part !== undefined && !parts.some(other => covers(other, part))) parts.push(part);
+        }
+    }
+    const isNeeded = (part: RollbackPart) =>
+      (part !== requested || requested.writes.size > 0) &&
+      !parts.some(other => other !== part && covers(other, part));
+    return this.#inSafeOrder(parts.filter(isNeeded).reverse());
+  }
+
+  #notingUnreadable({ read }: Snapshot): LayerSource {
+    return prefix =>
+      read(prefix).catch(error => {
+        this.#unreadable.add(prefix);
+        throw error;
+      });
+  }
+
+  #chainsThrough({ keys }: RollbackPart): Promise<string[][]> {
+    return this.#chains.getOrInsertComputed(baseOf(keys), prefix =>
+      readChainsThrough([prefix], this.#policies, baseKeysIn(this.#context, this.#options)),
+    );
+  }
+
+  async #layersAffectedBy(parts: readonly RollbackPart[]): Promise<Set<string>> {
+    const chains = await Promise.all(parts.map(part => this.#chainsThrough(part)));
+    const rebased = [...this.#rollback.writes.keys()].flatMap(key => layerOfBaseKey(key) ?? []);
+    return new Set([...chains.flat().map(topOf), ...rebased]);
+  }
+
+  /** The store if every layer went back. What the planned rollback leaves alone, such as a secret, stays as it is. */
+  readonly #complete: LayerSource = layer =>
+    this.#completeLayers.getOrInsertComputed(layer, async prefix => {
+      const { keys, writes, identity } = this.#rollback;
+      const [result, past] = await Promise.all([
+        this.#result(prefix),
+        this.#past(prefix).catch(ignoreUnreadable),
+      ]);
+      // A layer that is new, or whose past is gone, counts as unchanged.
+      if (!past?.size) return result;
+      const target = { base: prefix, entries: versionsOf(result), policies: this.#policies };
+      const versions = await withoutReencryptions(target, versionsOf(past), identity);
+      const earlier = textsOf([...versions].map(([key, { value }]) => ({ key, value })));
+      // No rollback removes a base key.
+      const stays = (key: string) =>
+        isSelected(keys, key) || writes.has(key) || (isBaseKey(key) && !past.has(key));
+      return combine(result, earlier, key => !stays(key));
+    });
+
+  #stateAfter(parts: readonly RollbackPart[]): LayerSource {
+    const goesBack = (key: string) => parts.some(({ keys }) => isSelected(keys, key));
+    return async prefix => combine(await this.#result(prefix), await this.#complete(prefix), goesBack);
+  }
+
+  async #findMismatches(parts: readonly RollbackPart[]): Promise<Mismatch[]> {
+    const isSelectedByPart = (key: string) =>
+      parts.some(
+        ({ keys, exclude }) =>
+          isSelected(keys, key) && !new Exclusion(exclude).covers(key.slice(baseOf(keys).length)),
+      );
+    const layers = await this.#layersAffectedBy(parts);
+    const mismatches: Mismatch[] = [];
+    for (const { layer, before: result, after: complete } of await readChangedEnvironments(
+      layers,
+      this.#stateAfter(parts),
+      this.#complete,
+    )) {
+      if (isDeepStrictEqual(result, complete)) continue;
+      const members = membersOf(result);
+      const present = (await readStack(layer, this.#now).catch(ignoreUnreadable)) ?? result;
+      const changed = new Set(diffMembers(membersOf(present), members).map(({ path }) => path));
+      const paths = diffMembers(members, membersOf(complete))
+        .map(({ path }) => path)
+        .filter(path => changed.has(path) || isSelectedByPart(layer + path));
+      const prefixes = new Set([...complete, ...result].map(({ prefix }) => prefix).reverse());
+      if (paths.length > 0) mismatches.push({ layer, paths, prefixes });
+    }
+    return mismatches;
+  }
+
+  /**
+   * What must go back in one layer, for the members at these paths. That is the section that the user has selected in
+   * another layer, or if that does not suffice, the whole layer.
+   */
+  async #findLaggingPart(
+    prefix: string,
+    paths: readonly string[],
+    state: LayerSource,
+  ): Promise<RollbackPart | undefined> {
+    const [texts, earlier] = [await state(prefix), await this.#complete(prefix)];
+    const [exact, around] = [new Set(paths), new Set(paths.flatMap(parentsOf))];
+    const lagging = changesOf(prefix, texts, earlier)
+      .filter(({ path }) => around.has(path) || [path, ...parentsOf(path)].some(one => exact.has(one)))
+      .flatMap(({ path, before, after }) =>
+        [before, after].flatMap(member => (member ? (member.key ?? prefix + path) : [])),
+      );
+    if (texts.get(baseKeyOf(prefix)) !== earlier.get(baseKeyOf(prefix))) lagging.push(baseKeyOf(prefix));
+    if (lagging.length === 0) return undefined;
+
+    const { keys: selected, exclude } = this.#rollback;
+    const layers = (await this.#chainsThrough(this.#rollback)).flat();
+    const ownLayer = layers
+      .filter(layer => baseOf(selected).startsWith(layer))
+      .sort()
+      .at(-1);
+    const section = ownLayer === undefined ? '' : baseOf(selected).slice(ownLayer.length);
+    const same = typeof selected === 'string' ? prefix + section : { ...selected, key: prefix + section };
+    const keys = lagging.every(key => isSelected(same, key)) ? same : prefix;
+    const inLayer = (pattern: string) => `${section.replace(/[^/]$/, '$&/')}${pattern.replace(/^\//, '')}`;
+    return {
+      keys,
+      exclude: keys === same ? exclude : exclude.map(inLayer),
+      includesEncrypted: [...texts].some(
+        ([key, text]) =>
+          isSelected(keys, key) &&
+          text !== earlier.get(key) &&
+          [text, earlier.get(key)].some(mayHoldCiphertext),
+      ),
+    };
+  }
+
+  /** If a member has moved between layers, it must return to the first before it leaves the second. */
+  async #inSafeOrder(parts: readonly RollbackPart[]): Promise<RollbackPart[]> {
+    const layers = new Set((await Promise.all(parts.map(part => this.#chainsThrough(part)))).flat(2));
+    const changes = new Map<RollbackPart, MemberChange[]>(parts.map(part => [part, []]));
+    for (const layer of layers.difference(this.#unreadable))
+      for (const [part, own] of changes)
+        if (isSelected(part.keys, layer) || baseOf(part.keys).startsWith(layer))
+          own.push(...changesOf(layer, await this.#now(layer), await this.#complete(layer)));
+    const removed = new Set([...changes.values()].flat().flatMap(({ path, after }) => (after ? [] : path)));
+    const restoresMoved = (part: RollbackPart) =>
+      changes.get(part)?.some(({ path, before }) => before === undefined && removed.has(path)) === true;
+    return parts.toSorted((a, b) => Number(restoresMoved(b)) - Number(restoresMoved(a)));
+  }
+}
+
+function membersOf(stack: readonly LayerTexts[]): FlatMembers {
+  return mergedMembersOf(stack, parsePlainJson);
+}
+
+function changesOf(prefix: string, before: Texts, after: Texts): MemberChange[] {
+  return diffMembers(membersOf([{ prefix, texts: before }]), membersOf([{ prefix, texts: after }]));
+}
+
+/** The keys of `earlier` that go back, and the other keys of `present`. */
+function combine(present: Texts, earlier: Texts, goesBack: (key: string) => boolean): Texts {
+  return new Map([
+    ...[...present].filter(([key]) => !goesBack(key)),
+    ...[...earlier].filter(([key]) => goesBack(key)),
+  ]);
+}
+
+function versionsOf(texts: Texts): Map<string, { readonly value: string }> {
+  return new Map([...texts].map(([key, value]) => [key, { value }]));
+}

@@ -1,0 +1,149 @@
+/* Plans a rollback. If that would not give applications their earlier values, it finds the rollbacks that do. */
+
+import { directoriesOf } from '../../config/document/outline.ts';
+import { describeFindings } from '../../config/engine/findings.ts';
+import { excerpt } from '../../src/wire/text.ts';
+import type { ClientContext } from '../context/context.ts';
+import { ClientError, localError } from '../errors.ts';
+import { Exclusion } from '../keys/exclusion.ts';
+import { baseOf, type KeySelection, type Scope } from '../keys/key-selection.ts';
+import { readPastState, readState } from '../keys/key-state.ts';
+import { selectScopes } from '../keys/name-neighbours.ts';
+import { commonPrefixOf } from '../keys/prefixes.ts';
+import { ONLY_MARK, parseOnly } from '../views/layer-names.ts';
+import type { PlanWithFindings } from './change-plan.ts';
+import { callOptionsOf, knownPathsOf, outerOutlinesOf, type PlanOptions, planCopy } from './copy.ts';
+import { judge, Refusal } from './review.ts';
+import { type RollbackPart, RollbackReview } from './rollback-review.ts';
+import { findSplitRevision } from './split-revision.ts';
+import { contextOfClient, identityFrom, loadPolicies } from './target.ts';
+
+/** One rollback of a way to undo a change completely. */
+export interface RollbackStep extends RollbackPart {
+  /** Whether its name begins with `only:`. */
+  readonly isAlone: boolean;
+}
+
+/** The refusal of a rollback that would not give applications their earlier values. */
+export class IncompleteRollback extends Refusal {
+  /** The message without its advice. */
+  readonly problem: string;
+  /** The ways that give them those values. The steps of each are run in order. */
+  readonly ways: readonly (readonly RollbackStep[])[];
+  /** The rollback that was refused, with `only:`. Undefined if it would write nothing. */
+  readonly alone: RollbackStep | undefined;
+
+  constructor(
+    reason: string,
+    key: string | undefined,
+    ways: IncompleteRollback['ways'],
+    alone: RollbackStep | undefined,
+  ) {
+    const [first = []] = ways;
+    const names = first.map(({ keys, isAlone }) => excerpt((isAlone ? ONLY_MARK : '') + baseOf(keys)));
+    super([`${reason}; roll back ${names.join(', and then ')} instead`], key);
+    this.problem = reason;
+    this.ways = ways;
+    this.alone = alone;
+  }
+}
+
+/** A layer goes back whatever its environments get if its name begins with `only:`, or `isAlone` says that it did. */
+export async function planRollback(
+  client: object,
+  name: KeySelection,
+  when: number | Date,
+  settings: PlanOptions = {},
+  isAlone = false,
+): Promise<PlanWithFindings> {
+  const only = typeof name === 'string' && !isAlone ? parseOnly(name) : undefined;
+  const context = contextOfClient(client);
+  if (typeof when !== 'number' && !(when instanceof Date))
+    throw localError('BAD_REQUEST', 'a rollback needs a revision or a Date', { op: 'range' });
+  const options = callOptionsOf(settings);
+  const [scope] = await selectScopes(context, [only?.prefix ?? name], settings.plainPrefix, options, when);
+  const { planned, review } = await planOneRollback(context, scope, when, settings);
+  if (isAlone || only?.isAlone) return planned;
+  const strays = await review.findStrayMembers();
+  const incomplete = strays.filter(({ code, keys }) => code === 'rollback-incomplete' && keys.length > 0);
+  if (incomplete.length === 0)
+    return { ...planned, findings: [...planned.findings, ...judge('rollback', strays)] };
+
+  const parts = await review.completeParts();
+  // Each of several steps is incomplete on its own.
+  const steps = parts.map(part => ({ ...part, isAlone: parts.length > 1 }));
+  const together = parts.length > 1 ? await findRollbackOfParent(context, parts, when, settings) : undefined;
+  const { exclude = [], includeEncrypted = false } = settings;
+  const alone = { keys: scope.keys, exclude, includesEncrypted: includeEncrypted, isAlone: true };
+  throw new IncompleteRollback(
+    describeFindings(incomplete, 'cli').join(),
+    incomplete[0]?.keys[0],
+    together === undefined ? [steps] : [[together], steps],
+    planned.plan.differences.length === 0 ? undefined : alone,
+  );
+}
+
+async function planOneRollback(
+  context: ClientContext,
+  scope: Scope,
+  when: number | Date,
+  settings: PlanOptions,
+): Promise<{ readonly planned: PlanWithFindings; readonly review: RollbackReview }> {
+  const [exclusion, options] = [new Exclusion(settings.exclude), callOptionsOf(settings)];
+  const target = await readState(context, scope, options);
+  const past = await readPastState(context, target, when, options, exclusion, 'rollback');
+  const outerOutlines = await outerOutlinesOf(context, past, target.base, options);
+  const { entries, skippedPaths } = past;
+  const source = { kind: 'rollback', entries, skippedPaths, outerOutlines, removes: () => true } as const;
+  const [planned, policies] = await Promise.all([
+    planCopy(context, target, source, exclusion, settings),
+    loadPolicies(context, options),
+  ]);
+  judge('rollback', await findSplitRevision(context, past, planned.plan, options));
+  const { keys, base } = scope;
+  const name = context.canonicalKey(baseOf(keys));
+  const rollback = {
+    keys: typeof keys === 'string' ? name : { ...keys, key: name },
+    exclude: exclusion.respelledFor([...knownPathsOf(target.entries), ...knownPathsOf(entries)]).patterns,
+    includesEncrypted: Boolean(settings.includeEncrypted),
+    when,
+    writes: new Map(
+      planned.plan.differences.map(({ path, key = base + path, after }) => [
+        context.canonicalKey(key),
+        after,
+      ]),
+    ),
+    identity: identityFrom(context, settings),
+  };
+  const review = new RollbackReview(context, rollback, policies, options);
+  judge('rollback', await review.findBrokenChains());
+  return { planned, review };
+}
+
+/**
+ * The rollback of the directory around several parts, which takes only one revision. Undefined if that would be refused, as
+ * it is once the history beside the layers has been compacted.
+ */
+async function findRollbackOfParent(
+  context: ClientContext,
+  parts: readonly RollbackPart[],
+  when: number | Date,
+  settings: PlanOptions,
+): Promise<RollbackStep | undefined> {
+  const parent = directoriesOf(parts.map(({ keys }) => baseOf(keys)).reduce(commonPrefixOf)).at(-1) ?? '/';
+  // The rollback of `/` would undo the changes of every other application.
+  if (parent === '/' || parts.some(({ exclude }) => exclude.length > 0)) return undefined;
+  const includesEncrypted = parts.some(part => part.includesEncrypted);
+  try {
+    const scope = { keys: parent, base: parent };
+    const { review } = await planOneRollback(context, scope, when, {
+      ...settings,
+      includeEncrypted: includesEncrypted,
+    });
+    judge('rollback', await review.findStrayMembers());
+  } catch (error) {
+    if (error instanceof ClientError) return undefined;
+    throw error;
+  }
+  return { keys: parent, exclude: [], includesEncrypted, isAlone: false };
+}

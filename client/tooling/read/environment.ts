@@ -1,0 +1,183 @@
+/* Answers the questions of the CLI and the console about an environment: what it has, and which of its paths are secret. */
+
+import { baseKeyOf } from '../../../config/document/base.ts';
+import { directoriesOf, outlineKeyOf } from '../../../config/document/outline.ts';
+import { type JsonParser, parsePlainJson } from '../../../config/document/tree.ts';
+import {
+  type FlatMember,
+  type FlatMembers,
+  findBrokenChain,
+  type LayerTexts,
+  mergedMembersOf,
+  sharedPatternsOf,
+  typedTextOf,
+} from '../../../config/engine/environment.ts';
+import { describeFindings } from '../../../config/engine/findings.ts';
+import { excerpt } from '../../../src/wire/text.ts';
+import type { Client } from '../../client.ts';
+import {
+  type BaseKeyReader,
+  baseKeysIn,
+  ignoreUnreadable,
+  readChainsThrough,
+  readLayerAround,
+} from '../../config/bases.ts';
+import { afterChange, type LayerSource, readStack, Snapshot } from '../../config/environments.ts';
+import { mayBeLayer } from '../../config/layer-records.ts';
+import type { Policy } from '../../config/policies.ts';
+import { contextOfClient } from '../../config/target.ts';
+import { WITH_OUTLINES } from '../../context/outlines.ts';
+import { hasCode, ignoring, localError } from '../../errors.ts';
+import { baseOf, isSelected, type KeySelection } from '../../keys/key-selection.ts';
+import { textsOf } from '../../keys/surroundings.ts';
+import type { CallOptions, ReadOptions } from '../../options.ts';
+import { ONLY_MARK } from '../../views/layer-names.ts';
+import { policiesAround } from '../secrets/secret-keys.ts';
+
+export interface EnvironmentQuery extends CallOptions {
+  readonly keys: KeySelection;
+  /** What `findLayer` has returned. Without it, the selected keys are read alone. */
+  readonly layer: string | undefined;
+  /** Default: the present. */
+  readonly when?: number | Date | undefined;
+  /** Whether to include the keys with a lease. Applications get those, but a diff leaves them out. */
+  readonly includesLeased?: boolean;
+  readonly parseJson: JsonParser;
+}
+
+export interface Environment {
+  /** What the selected keys begin with. A name ends in a slash here, since its members are below it. */
+  readonly directory: string;
+  /** The layer over its bases, lowest first. Outside a layer, the directory of the selection. */
+  readonly chain: readonly string[];
+  /** By their paths in the selection. The path of a selected key itself is empty. */
+  readonly members: FlatMembers;
+  /** The selected keys with a lease, in all layers. */
+  readonly leased: readonly string[];
+  readonly rev: number;
+}
+
+/** The layer around a key or a prefix, if it has a base, or had one at `when`. */
+export async function findLayer(
+  client: Client,
+  name: string,
+  when?: number | Date,
+  options: CallOptions = {},
+): Promise<string | undefined> {
+  const context = contextOfClient(client);
+  const now = await readLayerAround(name, baseKeysIn(context, options));
+  if (now !== undefined || when === undefined) return now?.layer;
+  const past = new Snapshot(context, options, when);
+  const readPast: BaseKeyReader = async layers => {
+    const found = layers.map(layer =>
+      past
+        .read({ key: baseKeyOf(layer) })
+        .catch(ignoring('DENIED', 'BAD_REQUEST', 'COMPACTED', 'FUTURE_REV')),
+    );
+    return new Map((await Promise.all(found)).flatMap(texts => [...(texts ?? [])]));
+  };
+  return (await readLayerAround(name, readPast))?.layer;
+}
+
+/** Rejects where a reader would refuse the chain of bases. */
+export async function readEnvironment(
+  client: Client,
+  { keys, layer, when, includesLeased, parseJson, ...options }: EnvironmentQuery,
+): Promise<Environment> {
+  const snapshot = new Snapshot(contextOfClient(client), options, when);
+  const name = baseOf(keys);
+  const stored =
+    layer === undefined ? await readAlone(snapshot, keys) : await readSoundStack(snapshot, layer, name);
+  const stack = await Promise.all(
+    stored.map(async ({ prefix, texts }) => ({
+      prefix,
+      texts: includesLeased ? await afterChange(async () => texts, snapshot.leased)(prefix) : texts,
+    })),
+  );
+  const chain = stack.map(({ prefix }) => prefix);
+  const top = chain.at(-1) as string;
+  const directory = typeof keys === 'string' ? keys : `${name}/`;
+  const members = new Map<string, FlatMember>();
+  for (const [path, member] of mergedMembersOf(stack, parseJson))
+    if (isSelected(keys, top + path)) members.set((top + path).slice(directory.length), member);
+  const leased = [...snapshot.leased.keys()].filter(key =>
+    chain.some(prefix => key.startsWith(prefix) && isSelected(keys, top + key.slice(prefix.length))),
+  );
+  return { directory, chain, members, leased, rev: snapshot.rev as number };
+}
+
+/** The outline of the directory around a selection has the types of its keys. */
+async function readAlone({ read }: Snapshot, keys: KeySelection): Promise<LayerTexts[]> {
+  const prefix = directoriesOf(baseOf(keys)).at(-1) ?? '';
+  const texts = await read(keys);
+  const outline = prefix === keys ? [] : await read({ key: outlineKeyOf(prefix) }).catch(ignoreUnreadable);
+  return [{ prefix, texts: new Map([...texts, ...(outline ?? [])]) }];
+}
+
+async function readSoundStack({ read }: Snapshot, layer: string, name: string): Promise<LayerTexts[]> {
+  const stack = await readStack(layer, prefix =>
+    read(prefix).catch(explainingDeniedBase(prefix, layer, name)),
+  );
+  const broken = findBrokenChain(stack);
+  if (broken === undefined) return stack;
+  const message = `${describeFindings([broken], 'cli')}, or ${adviseOnly(name)}`;
+  throw localError('KEY_NOT_FOUND', message, { op: 'range' });
+}
+
+/** Handles the failure to read `prefix`, which is `layer` or one of its bases, for a question about `name`. */
+export function explainingDeniedBase(prefix: string, layer: string, name: string): (error: unknown) => never {
+  return error => {
+    if (prefix === layer || !hasCode(error, 'DENIED')) throw error;
+    const problem = `the base ${excerpt(prefix)} of ${excerpt(layer)} is denied: ${error.message}`;
+    throw localError('DENIED', `${problem}; let this user read it, or ${adviseOnly(name)}`, { op: 'range' });
+  };
+}
+
+function adviseOnly(name: string): string {
+  return `write ${excerpt(ONLY_MARK + name)} to read the stored keys alone`;
+}
+
+/** The base from which a layer inherits a value at a key, as far as the user may read the layer and its bases. */
+export async function findInheritedSource(
+  client: Client,
+  key: string,
+  { rev, ...options }: ReadOptions & { readonly rev?: number | undefined },
+): Promise<string | undefined> {
+  // These reads take the mode of the caller, which may have to work without a leader.
+  const getBaseKey = async (layer: string) => {
+    const entry = await client.get(baseKeyOf(layer), options).catch(ignoreUnreadable);
+    return typeof entry?.value === 'string' ? { key: baseKeyOf(layer), value: entry.value } : [];
+  };
+  const readNow: LayerSource = async prefix =>
+    textsOf(await Array.fromAsync(client.list(prefix, { ...options, values: true, ...WITH_OUTLINES })));
+  const layer =
+    rev === undefined
+      ? (
+          await readLayerAround(key, async layers =>
+            textsOf((await Promise.all(layers.map(getBaseKey))).flat()),
+          )
+        )?.layer
+      : await findLayer(client, key, rev, options);
+  if (layer === undefined) return undefined;
+  const source = rev === undefined ? readNow : new Snapshot(contextOfClient(client), options, rev).read;
+  const stack = (await readStack(layer, source).catch(ignoreUnreadable)) ?? [];
+  const member = mergedMembersOf(stack, parsePlainJson).get(key.slice(layer.length));
+  const isValue = member?.key !== undefined && typedTextOf(member) !== 'null';
+  return isValue && member.layer !== layer ? member.layer : undefined;
+}
+
+/**
+ * The patterns that the layers with these prefixes get from the other layers of their chains. `near` has the policies of
+ * those prefixes. Outside a layer, this takes no round trip of its own.
+ */
+export async function readSharedPatterns(
+  client: Client,
+  prefixes: readonly string[],
+  near: Promise<readonly Policy[]>,
+): Promise<Policy[]> {
+  const read = baseKeysIn(contextOfClient(client));
+  const [policies, around] = await Promise.all([near, readChainsThrough(prefixes, [], read)]);
+  if (around.length === 0 && !policies.some(mayBeLayer)) return [];
+  const all = await policiesAround(client, ['']);
+  return sharedPatternsOf(await readChainsThrough(prefixes, all, read), all);
+}

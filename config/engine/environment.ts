@@ -1,0 +1,166 @@
+/*
+ * An environment is a layer as its applications get it: merged over its bases. This file lists the members of an
+ * environment, and compares two such lists. `show`, `diff`, `rollback`, `apply` and the console all use it.
+ */
+
+import { baseKeyOf, parseBase } from '../document/base.ts';
+import { jsonTextOf } from '../document/json-text.ts';
+import { isOutline } from '../document/outline.ts';
+import { policiesNear } from '../document/policy-index.ts';
+import { trimName } from '../document/shape.ts';
+import { type ConfigNode, type JsonParser, Literal, unlessTooComplex } from '../document/tree.ts';
+import type { PlanPolicy } from './planning/goals.ts';
+import type { PlanFinding } from './planning/warnings.ts';
+import { layerOf, type Member, membersOf, READERS, type ReadOptions, read } from './read.ts';
+
+/** The stored texts of a layer by key, with its outlines. */
+export type Texts = ReadonlyMap<string, string>;
+
+export interface LayerTexts {
+  readonly prefix: string;
+  readonly texts: Texts;
+}
+
+/** One member of a document, without the members below it. */
+export interface FlatMember {
+  /** A string without its quotes, and any other value as JSON. */
+  readonly text: string;
+  readonly isString?: boolean;
+  /** Set for an object whose members are listed too. Its text is `{}`. */
+  readonly hasMembers?: boolean;
+  /** The key that holds it, which for a member of a JSON value is the key of that value. An object may have none. */
+  readonly key?: string | undefined;
+  /** `key`, followed by its path if it is a member of a JSON value. The patterns of its layer apply to this. */
+  readonly ownKey?: string | undefined;
+  /** The prefix of the layer that it comes from. */
+  readonly layer?: string | undefined;
+}
+
+/** By path, in the order of the document. */
+export type FlatMembers = ReadonlyMap<string, FlatMember>;
+
+export interface MemberChange {
+  readonly path: string;
+  readonly before: FlatMember | undefined;
+  readonly after: FlatMember | undefined;
+}
+
+/**
+ * What the readers of these layers get. The lowest layer comes first. The default reader sees the most: both the members of
+ * a JSON value, and the keys below a logger.
+ */
+export function mergedMembersOf(
+  layers: readonly LayerTexts[],
+  parseJson: JsonParser,
+  reader: ReadOptions = READERS.properties,
+): Map<string, FlatMember> {
+  const stack = layers.map(({ prefix, texts }) =>
+    layerOf(
+      prefix,
+      [...texts].map(([key, value]) => ({ key, value })),
+    ),
+  );
+  const members = new Map<string, FlatMember>();
+  addMembers(members, read(stack, reader, parseJson).document());
+  return members;
+}
+
+function addMembers(members: Map<string, FlatMember>, parent: Member, directory = ''): void {
+  const holder = members.get(directory.slice(0, -1));
+  for (const [name, member] of membersOf(parent)) {
+    let path = directory + trimName(name);
+    // `/admin` and `/admin/` are different names with the same path.
+    while (members.has(path)) path += '%';
+    const flat = flatMemberOf(member);
+    const isInValue = directory !== '' && flat.key !== undefined && flat.key === holder?.key;
+    members.set(path, { ...flat, ownKey: isInValue ? `${holder.ownKey}/${name}` : flat.key });
+    addMembers(members, member, `${path}/`);
+  }
+}
+
+function flatMemberOf(member: Member): FlatMember {
+  const { base, source = base, object, secrets } = member;
+  // An override of single members leaves the rest of an encrypted object as it is.
+  const value = member.value === undefined && secrets !== undefined ? base?.text : member.value;
+  const origin = { key: source?.key, layer: (source ?? object)?.layer.prefix };
+  if (value === undefined || value instanceof Map)
+    return { text: '{}', hasMembers: membersOf(member).size > 0, ...origin };
+  return { text: textOf(value) ?? source?.text ?? '', isString: typeof value === 'string', ...origin };
+}
+
+function textOf(node: ConfigNode): string | undefined {
+  if (typeof node === 'string') return node;
+  return node instanceof Literal ? node.spelling : unlessTooComplex(() => jsonTextOf(node, ''));
+}
+
+/** An object that is added or removed is left out, since its members are listed. */
+export function diffMembers(old: FlatMembers, next: FlatMembers): MemberChange[] {
+  return [...new Set([...next.keys(), ...old.keys()])]
+    .map(path => ({ path, before: old.get(path), after: next.get(path) }))
+    .filter(({ before, after }) => typedTextOf(before) !== typedTextOf(after))
+    .filter(({ before, after }) =>
+      [before, after].some(member => member !== undefined && !member.hasMembers),
+    );
+}
+
+export function typedTextOf(member: FlatMember | undefined): string | undefined {
+  return member?.isString ? JSON.stringify(member.text) : member?.text;
+}
+
+/** Why no reader would start on a layer and its bases, which `chainOf` has found. Undefined if the chain is sound. */
+export function findBrokenChain(stack: readonly LayerTexts[]): PlanFinding | undefined {
+  const [lowest, next] = stack;
+  if (lowest === undefined) return undefined;
+  if (next !== undefined && lowest.texts.size === 0)
+    return { code: 'base-missing', keys: [next.prefix], base: lowest.prefix };
+  const key = baseKeyOf(lowest.prefix);
+  const text = lowest.texts.get(key);
+  if (text !== undefined && !isOutline(key, text)) return { code: 'base-damaged', keys: [key] };
+  // A chain ends at a layer that has a base only if that base would repeat.
+  const repeated = stack.findIndex(({ prefix }) => prefix === parseBase(lowest.prefix, text));
+  if (repeated === -1) return undefined;
+  return { code: 'base-cycle', keys: stack.slice(0, repeated + 1).map(({ prefix }) => prefix) };
+}
+
+/** The part of a policy that says which paths are secret. They begin with `base`, followed by the key without `prefix`. */
+export interface SecretPatterns {
+  readonly prefix: string;
+  readonly base: string;
+  readonly sensitive?: readonly string[];
+  readonly encrypt?: readonly string[];
+}
+
+/**
+ * A path that is secret in one layer of a chain is secret in all of them. This returns additional policies, which give each
+ * layer the patterns of the others. They have no recipients, and serve only to recognise secrets.
+ */
+export function sharedPatternsOf(
+  chains: readonly (readonly string[])[],
+  policies: readonly PlanPolicy[],
+): SecretPatterns[] {
+  // Most layers have the same patterns, so those are compared by their text.
+  const own = new Map([...new Set(chains.flat())].map(layer => [layer, patternsIn(layer, policies)]));
+  const shared = new Map<string, Map<string, SecretPatterns>>();
+  for (const chain of chains) {
+    const all = new Map(chain.flatMap(layer => [...(own.get(layer) ?? [])]));
+    for (const layer of chain)
+      for (const [text, patterns] of all)
+        if (!own.get(layer)?.has(text)) shared.getOrInsert(layer, new Map()).set(text, patterns);
+  }
+  return [...shared].flatMap(([layer, all]) =>
+    [...all.values()].map(patterns => ({ ...patterns, prefix: layer + patterns.prefix })),
+  );
+}
+
+/** The patterns of the policies around and inside a layer, with prefixes that are relative to it, by their text. */
+function patternsIn(layer: string, policies: readonly PlanPolicy[]): Map<string, SecretPatterns> {
+  const relative = policiesNear(policies, layer)
+    .filter(({ sensitive, encrypt }) => sensitive?.length || encrypt?.length)
+    .map(({ prefix, base = '', sensitive, encrypt }) => ({
+      prefix: prefix.slice(layer.length),
+      base: base + layer.slice(prefix.length),
+      ...(sensitive && { sensitive }),
+      ...(encrypt && { encrypt }),
+    }));
+  return new Map(relative.map(patterns => [JSON.stringify(patterns), patterns]));
+}
