@@ -30,7 +30,7 @@ export interface Fault {
 
 /** One interpretation of the merged document by the default of a setting. */
 export class Pass {
-  /** The value that the layers up to each one give, last layer first. A layer that contributes nothing is left out. */
+  /** The value that the layers up to each one give, last layer first. A layer that contributes nothing is left out, and so is one that a null erases. */
   readonly candidates: readonly Result[];
   /** The valid value of each key that was read, or its last valid one. */
   readonly parsed = new Map<string, unknown>();
@@ -41,6 +41,8 @@ export class Pass {
   readonly #name: string;
   readonly #lastParsed: ReadonlyMap<string, unknown>;
   readonly #faults = new Map<string, Fault>();
+  /** The written nulls, by key. Each erases what the earlier layers have at its path, so that the default applies. */
+  readonly #nulls = new Map<string, { readonly layer: number; readonly path: string }>();
 
   constructor(
     reading: Reading,
@@ -51,7 +53,12 @@ export class Pass {
     this.#name = name;
     this.#lastParsed = lastParsed;
     const versions = reading.versionsOf(name, this.#interpreterOf(name, defaultValue));
-    this.candidates = versions.map(member => this.#resultOf(member, name, defaultValue)).reverse();
+    const start =
+      versions.findLastIndex(({ source }) => source !== undefined && this.#nulls.has(source.key)) + 1;
+    this.candidates = versions
+      .map(member => this.#resultOf(member, name, defaultValue))
+      .slice(start)
+      .reverse();
   }
 
   /** Returns the candidate as the validator has transformed it. Undefined if it is invalid, which is recorded. */
@@ -64,11 +71,12 @@ export class Pass {
     return undefined;
   }
 
-  /** A key that a later layer overrides has no effect, and is left out. Any member overrides an exact null. */
+  /** A key that a later layer overrides has no effect, and is left out. Any member overrides a name without a value. */
   faultsOf(result: Result | undefined): Fault[] {
     return [...this.#faults.values()].filter(({ layer, path, stored }) => {
       const isNull = stored !== undefined && stored.text === undefined;
       const overrides = (other: string) => isWithin(path, other) || (isNull && isWithin(other, path));
+      if (this.#nulls.values().some(other => other.layer > layer && overrides(other.path))) return false;
       return !result?.sources.some(([other, source]) => source.layer > layer && overrides(other));
     });
   }
@@ -99,6 +107,11 @@ export class Pass {
   /** An invalid key has its last valid value. Undefined if it has had none. */
   #parse(stored: StoredValue, path: string, defaultValue: unknown): unknown {
     const { layer, key, text } = stored;
+    if (text === undefined && !stored.node.isBlank) {
+      this.#nulls.set(key, { layer: layer.index, path });
+      // Undefined would let the earlier layers apply.
+      return defaultValue ?? null;
+    }
     if (text !== undefined && kindOf(defaultValue) === 'object') this.#recordHiddenKeys(stored);
     const result = parseStored(stored, defaultValue);
     if ('problem' in result) this.#faults.set(key, { layer: layer.index, key, path, stored, ...result });
@@ -121,7 +134,7 @@ export class Pass {
     const { members, object, source, base } = member;
     const stored = source ?? base;
     const sources: Result['sources'][number][] = [];
-    if (stored !== undefined && stored !== outer)
+    if (stored !== undefined && stored !== outer && !this.#nulls.has(stored.key))
       sources.push([path, { layer: stored.layer.index, prefix: stored.layer.prefix }]);
     const secrets = [...(member.secrets ?? [])];
     let { value } = member;

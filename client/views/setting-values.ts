@@ -74,16 +74,16 @@ function describeIssue({ message, path }: Issue): string {
 }
 
 /**
- * An exact null is valid only for a null default, which takes the type that the document gives. A YAML name without a
- * value is also an empty string, or a section that overrides nothing, for which the value is undefined.
+ * A null default takes the type that the document gives. A YAML name without a value is a null, an empty string, or a
+ * section that overrides nothing, for which the value is undefined.
  */
 export function parseStored({ layer, key, text, node }: StoredValue, defaultValue: unknown): ParseResult {
   const kind = kindOf(defaultValue);
-  if (text === undefined && node.isBlank) {
+  if (text === undefined) {
     if (typeof defaultValue === 'string') return { value: '' };
     if (kind === 'object') return { value: undefined };
+    return kind === 'null' ? { value: null } : { problem: 'is null' };
   }
-  if (text === undefined) return kind === 'null' ? { value: null } : { problem: 'is null' };
   if (
     kind === 'null' &&
     (node.type === 'string' || !node.isTyped) &&

@@ -82,7 +82,7 @@ describe(
         );
         await settings.$ready;
         expect({ ...settings }).to.deep.equal({ banner: '', cache: { ttl: 1 }, motto: 'b' });
-        expect(settings.$problems.map(({ name }) => name)).to.deep.equal(['motto']);
+        expect(settings.$problems).to.deep.equal([]);
       },
     );
 
