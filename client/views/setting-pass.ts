@@ -1,7 +1,7 @@
 import { parsePlainJson } from '../../config/document/tree.ts';
 import type { Interpreter, Member, Reading, StoredValue } from '../../config/engine/read.ts';
 import { isArmoured, type Secret } from '../../config/engine/secrets.ts';
-import { jsonOf, kindOf, parseStored, type Validator, validate } from './setting-values.ts';
+import { classOf, jsonOf, kindOf, parseStored, type Validator, validate } from './setting-values.ts';
 
 /** The layer of a `StoredValue`, without the nodes of that layer, which a setting must not keep in memory. */
 interface Source {
@@ -164,7 +164,11 @@ export class Pass {
 }
 
 function propertiesOf(defaults: unknown): Map<string, unknown> {
-  return new Map(kindOf(defaults) === 'object' ? Object.entries(defaults as object) : []);
+  return new Map(
+    kindOf(defaults) === 'object' && classOf(defaults) === undefined
+      ? Object.entries(defaults as object)
+      : [],
+  );
 }
 
 /**

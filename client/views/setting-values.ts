@@ -91,6 +91,9 @@ export function parseStored({ layer, key, text, node }: StoredValue, defaultValu
     !isDelimitedJson(text)
   )
     return { value: text };
+  // Only the validator knows how to make an instance, and a date or a URL is no JSON.
+  if (classOf(defaultValue) !== undefined)
+    return { value: node.isTyped || isDelimitedJson(text) ? node.toJSON() : text };
   if (node.isExact && kind === 'null') return { value: node.toJSON() };
   const isYamlNumber = node.type === 'yaml' && typeof defaultValue === 'number';
   return parseLikeDefault(isYamlNumber ? String(node.toJSON()) : text, defaultValue);
@@ -136,6 +139,17 @@ export function kindOf(value: unknown): keyof typeof KIND_DESCRIPTIONS {
   if (value === null || value === undefined) return 'null';
   if (Array.isArray(value)) return 'array';
   return typeof value === 'object' ? 'object' : 'other';
+}
+
+/** The class of a value that JSON cannot describe, such as `Date`. A class with plain fields is read like an object. */
+export function classOf(value: unknown): string | undefined {
+  if (typeof value !== 'bigint' && kindOf(value) !== 'object') return undefined;
+  const tag = Object.prototype.toString.call(value).slice('[object '.length, -1);
+  if (tag !== 'Object') return tag;
+  // An object of another realm has another `Object.prototype`.
+  const prototype = Object.getPrototypeOf(value);
+  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
+  return isPlain || Object.keys(value as object).length > 0 ? undefined : prototype.constructor.name;
 }
 
 /** A node as `JSON.parse` would return it. */

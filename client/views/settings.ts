@@ -20,7 +20,7 @@ import { hasCode, localError } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { type Layers, parseLayers } from './layer-names.ts';
 import { SettingReader } from './setting-reader.ts';
-import type { SettingProblem, Validator } from './setting-values.ts';
+import { classOf, type SettingProblem, type Validator } from './setting-values.ts';
 import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 
@@ -84,10 +84,10 @@ export function settings<Values extends object>(
   options: SettingsOptions<Values>,
 ): Settings<Values> {
   const { validate = {}, required = [], onInvalid = ({ message }) => warn(message), cacheFile } = options;
-  for (const [name, value] of Object.entries(defaults)) checkDefault(name, value);
+  const validators = validate as Readonly<Record<string, Validator<unknown> | undefined>>;
+  for (const [name, value] of Object.entries(defaults)) checkDefault(name, value, getOwn(validators, name));
   const requiredNames = checkRequired(required, defaults);
   const named = layersOf(prefixes);
-  const validators = validate as Readonly<Record<string, Validator<unknown> | undefined>>;
   const listeners = new Set<(changes: readonly SettingChange<Values>[]) => void>();
   const current: Record<string, unknown> = {};
   const defineSetting = (name: string, value: unknown) =>
@@ -289,7 +289,7 @@ function checkRequired(required: unknown, defaults: object): ReadonlySet<string>
 }
 
 /** Rejects a default from which no type can be inferred. */
-function checkDefault(name: string, value: unknown): void {
+function checkDefault(name: string, value: unknown, validator: Validator<unknown> | undefined): void {
   const rejectDefault = (problem: string) => {
     const message = `the setting ${excerpt(name)} ${problem}`;
     throw localError('BAD_REQUEST', message, { op: 'watch' }, { field: name });
@@ -297,4 +297,15 @@ function checkDefault(name: string, value: unknown): void {
   if (name.startsWith('$')) rejectDefault('needs a name that does not begin with $');
   if (['bigint', 'function', 'symbol'].includes(typeof value))
     rejectDefault(`has a ${typeof value} as its default: use a string, a number, a boolean, or a JSON value`);
+  // A validator may make an instance of the stored value.
+  const parts = new Set(validator === undefined ? [value] : []);
+  for (const part of parts) {
+    const className = classOf(part);
+    if (className !== undefined)
+      rejectDefault(
+        `has an instance of ${className} in its default, which no stored value can be: use a JSON value, or give it a validator that makes the instance`,
+      );
+    if (typeof part === 'object' && part !== null)
+      for (const member of Object.values(part)) parts.add(member);
+  }
 }

@@ -44,6 +44,48 @@ describe(
       return { ...settings };
     }
 
+    it('an instance in a default is refused at any depth, unless it has plain fields', async () => {
+      class Opaque {}
+      const instances = [new Date(0), new Map(), new Set(), new URL('https://a.example'), /a/, new Opaque()];
+      for (const instance of instances)
+        for (const value of [instance, { inner: [instance] }])
+          expect(() => cluster.client().settings('/class/', { value })).to.throw(
+            `"value" has an instance of ${instance.constructor.name} in its default`,
+          );
+      class Pool {
+        size = 1;
+      }
+      expect(await settingsFor('/class/', { 'pool/size': '2' }, { pool: new Pool() })).to.deep.equal({
+        pool: { size: 2 },
+      });
+    });
+
+    it('a validator makes an instance of the stored text or JSON', async () => {
+      const client = cluster.client();
+      await client.set('/made/since', '2027-01-08');
+      await client.set('/made/hosts', '["a"]');
+      const making = <Value>(make: (stored: never) => Value) =>
+        ({
+          '~standard': {
+            version: 1,
+            vendor: 'test',
+            validate: (stored: unknown) => ({ value: make(stored as never) }),
+          },
+        }) as const;
+      const settings = client.settings(
+        '/made/',
+        { since: new Date(0), hosts: new Set<string>() },
+        {
+          validate: {
+            since: making((text: string) => new Date(text)),
+            hosts: making((list: string[]) => new Set(list)),
+          },
+        },
+      );
+      await settings.$ready;
+      expect({ ...settings }).to.deep.equal({ since: new Date('2027-01-08'), hosts: new Set(['a']) });
+    });
+
     it('a null default reads only its own key', async () => {
       const stored = { 'banner/text': 'Sale', 'banner/days': '3', 'banners/x': '1' };
       expect(await settingsFor('/null/', stored, { banner: null })).to.deep.equal({
