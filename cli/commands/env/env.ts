@@ -32,6 +32,7 @@ import { openCommandView, VIEW_FLAGS } from '../../watching/open-view.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
 import { DeployedProgram } from './deployed-program.ts';
 import { hasInterpolation, isMisreadByDotenv, quoteForDotenv, quoteShellVariable } from './env-quoting.ts';
+import { inReferenceOrder } from './reference-order.ts';
 import { waitOutShortage } from './shortage.ts';
 import { Environment, type Variables } from './variables.ts';
 
@@ -84,7 +85,7 @@ unless one layer has both spellings or you pass --keep-case.
 
 The --cache-file has the last usable keys, and only this user can read it. A denial is still an error.
 
-Without a COMMAND, the variables are printed, quoted for a shell. Dotenv parsers read most values the same way, and a warning
+Without a COMMAND, the variables are printed, each after those that it refers to, and quoted for a shell. Dotenv parsers read most values the same way, and a warning
 names the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if
 they share no spelling of a value. Node.js (--env-file), dotenv, python-dotenv, Docker Compose and raftline import read the
 same values from it, but python-dotenv needs interpolate=False to leave \${NAME} alone. Never pass it to a shell, nor to
@@ -151,7 +152,9 @@ the rest of a move or import. docs/reference/cli-conventions.md has more on sign
     await client.close();
     if (hasCommand) return startChild(childArgv, variables).waitForExit();
     report(standardOutputCheck()(view.decryptedKeys));
-    return flags.sources ? printSources(sources, invocation) : printVariables(variables, invocation);
+    return flags.sources
+      ? printSources(sources, invocation)
+      : printVariables(inReferenceOrder(variables), invocation);
   },
 });
 

@@ -56,6 +56,13 @@ describe(
       },
     );
 
+    slow.it('env prints a variable after those that it refers to', async () => {
+      await client.set('/ordered/bucket', `files-$\{REGION}`);
+      await client.set('/ordered/region', 'eu');
+      const { out } = await run('env', '/ordered/', '--format', 'dotenv');
+      expect(out).to.equal(`REGION=eu\nBUCKET='files-$\{REGION}'\n`);
+    });
+
     slow.it('render saves its cache file although the output file is up to date', async () => {
       await client.set('/app/size', '1');
       const [out, cacheFile] = [cluster.path('app.json'), cluster.path('cache')];
