@@ -18,11 +18,15 @@ const RESTART_DELAY_MS = 5_000;
  * start, and a hook that fails while `render` is stopping leaves none. Nor does one that a stop signal has ended: a
  * supervisor signals both processes, and `render` may learn of the hook's exit first. A hook that only asks for
  * the restart, as with `systemctl --no-block`, can fail before any signal. Its note is removed at the second such stop.
+ *
+ * Without `--watch`, a stop usually cancels a job, so a hook that it has ended stays due. If a stop also ends the run at
+ * the next start, that leaves no note, so there is still no loop.
  */
 export class DueHook {
   readonly #name: string;
   readonly #path: string;
   readonly #runCommand: () => Promise<number>;
+  readonly #outlastsStop: boolean;
   readonly #backoff = new Backoff(MAX_PAUSE_MS);
   #status = 0;
   /** Whether this process has noted a failure, or has tried to. */
@@ -31,7 +35,12 @@ export class DueHook {
   #resumedAt = Number.NEGATIVE_INFINITY;
 
   /** `runCommand` resolves with the exit status. */
-  constructor(out: string, runCommand: () => Promise<number>) {
+  constructor(
+    out: string,
+    runCommand: () => Promise<number>,
+    { isWatching }: { readonly isWatching: boolean },
+  ) {
+    this.#outlastsStop = !isWatching;
     this.#name = quoteIfNeeded(out);
     this.#path = out;
     this.#runCommand = runCommand;
@@ -61,18 +70,22 @@ export class DueHook {
       return false;
     }
     printError(`render: running --then for ${this.#name}, because it failed before this start`);
-    await this.run(stopSignal);
+    await this.#run(stopSignal, false);
     this.#resumedAt = monotonicNow();
     return true;
   }
 
-  async run(stopSignal: AbortSignal): Promise<void> {
+  run(stopSignal: AbortSignal): Promise<void> {
+    return this.#run(stopSignal, this.#outlastsStop);
+  }
+
+  async #run(stopSignal: AbortSignal, outlastsStop: boolean): Promise<void> {
     // New content has replaced the note.
     if (this.#isNoted) this.#setNote(true);
     this.#status = await this.#runCommand();
     this.#backoff.record({ hasFailed: this.isDue });
     const wasStopped = stopSignal.aborted || STOPPED_STATUSES.includes(this.#status);
-    if (!this.isDue || !wasStopped) this.#setNote(this.isDue);
+    if (!this.isDue || !wasStopped || outlastsStop) this.#setNote(this.isDue);
   }
 
   /** Call it when `render` ends. Warns if the hook is due, and the next process cannot know that. */

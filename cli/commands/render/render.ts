@@ -64,7 +64,8 @@ has secret patterns for its keys.
 the directory and extension of FILE. Go's globs match hidden files, so Prometheus may load it before the check rejects it:
 give such a program the name of FILE, or [^.]*.yml.
 
-A --then that has failed runs again at each start, until it succeeds. That is noted in the modification time of FILE. If
+A --then that has failed runs again at each start, until it succeeds. Without --watch, one that a stop has ended runs
+again at the next start too. That is noted in the modification time of FILE. If
 raftline cannot set that time, or the hook may have restarted raftline, it only warns that the hook is due.
 
 With --watch, whatever has failed is tried again after a pause that doubles from 1 s: up to a minute for --then, and up to 8
@@ -160,7 +161,10 @@ If a key, a layer or a base is missing, or all layers are empty, nothing is writ
     return runUntilStopped(context, async stopSignal => {
       const write = (rendering: Rendering) => writeOutput(rendering, invocation, mode, report);
       if (out === undefined) return renderOnce({ renderer, write, hook: undefined }, stopSignal);
-      const hook = then === undefined ? undefined : new DueHook(out, () => runThen(out, then));
+      const hook =
+        then === undefined
+          ? undefined
+          : new DueHook(out, () => runThen(out, then), { isWatching: watch === true });
       const job = { renderer, view, changeTracker, subject, out, hook, write };
       const status = watch ? new RenderLoop(job, stopSignal).run() : renderOnce(job, stopSignal);
       return status.finally(() => hook?.close(stopSignal));

@@ -50,6 +50,26 @@ describe(
       expect(await render()).to.deep.equal({ status: 0, runs: 0, warns: false });
     });
 
+    slow.it('runs at the next start if a stop has ended it, but cannot restart render for ever', async () => {
+      const hook = `cd ${cluster.temporaryDirectory}; printf x >> runs; kill $$`;
+      const warnings: boolean[] = [];
+      for (let start = 0; start < 3; start += 1) {
+        const { err } = await cluster.run(
+          'render',
+          '/app/',
+          '--out',
+          cluster.path('out.json'),
+          '--then',
+          hook,
+        );
+        warnings.push(err.includes('--then is still due'));
+      }
+      expect({ runs: readOptionalFile(cluster.path('runs')), warnings }).to.deep.equal({
+        runs: 'xx',
+        warnings: [false, true, false],
+      });
+    });
+
     slow.it('runs only once if the file has changed too', async () => {
       await render();
       rmSync(cluster.path('broken'));
