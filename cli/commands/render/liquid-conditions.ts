@@ -5,6 +5,7 @@
 import {
   CaseTag,
   type Context,
+  Drop,
   defaultOperators,
   evalToken,
   IfTag,
@@ -72,10 +73,6 @@ function forEquality([left, right]: Operands): Operands {
   return asNumbers([left, right]);
 }
 
-function asConditions([left, right]: Operands): Operands {
-  return [asBoolean(left), asBoolean(right)];
-}
-
 function evaluate(operator: string, ...operands: readonly unknown[]): boolean {
   return toValueSync(
     (defaultOperators[operator] as (...operands: readonly unknown[]) => boolean)(...operands),
@@ -92,19 +89,57 @@ function binary(operator: string, convert: (operands: Operands) => Operands) {
     evaluate(operator, ...convert([left, right]), context);
 }
 
-export const OPERATORS: Operators = {
+/**
+ * The result of an order between a number and a text such as `256m`. Liquid evaluates both sides of `and` and `or`, so
+ * it is an error only once something uses it.
+ */
+class Unordered extends Drop {
+  override valueOf(): never {
+    throw new Error(
+      'cannot order a number and a text that is no number; remove a unit first, as with | remove: "m"',
+    );
+  }
+
+  toJSON(): never {
+    return this.valueOf();
+  }
+}
+
+/** A blank is no such text, since it stands for a missing value. */
+function isWord(value: unknown): boolean {
+  return typeof value === 'string' && Number.isNaN(Number(value));
+}
+
+function ordering(operator: string) {
+  const compare = binary(operator, asNumbers);
+  return (left: unknown, right: unknown, context: Context): boolean | Unordered =>
+    (isWord(left) && isNumeric(right)) || (isNumeric(left) && isWord(right))
+      ? new Unordered()
+      : compare(left, right, context);
+}
+
+/** An operand with the value `decisive` is the result, whatever the other is. */
+function logical(decisive: boolean) {
+  return (left: unknown, right: unknown): boolean | Unordered => {
+    const decides = (operand: unknown) => !(operand instanceof Unordered) && isTrue(operand) === decisive;
+    if (decides(left) || decides(right)) return decisive;
+    return [left, right].find(operand => operand instanceof Unordered) ?? !decisive;
+  };
+}
+
+export const OPERATORS = {
   '==': binary('==', forEquality),
   '!=': binary('!=', forEquality),
-  '<': binary('<', asNumbers),
-  '<=': binary('<=', asNumbers),
-  '>': binary('>', asNumbers),
-  '>=': binary('>=', asNumbers),
-  and: binary('and', asConditions),
-  or: binary('or', asConditions),
-  not: (operand: unknown, context: Context) => evaluate('not', asBoolean(operand), context),
+  '<': ordering('<'),
+  '<=': ordering('<='),
+  '>': ordering('>'),
+  '>=': ordering('>='),
+  and: logical(false),
+  or: logical(true),
+  not: (operand: unknown) => (operand instanceof Unordered ? operand : !isTrue(operand)),
   contains: (whole: unknown, part: unknown) =>
     Array.isArray(whole) ? whole.some(item => areEqual(item, part)) : evaluate('contains', whole, part),
-};
+} as Operators;
 
 /** Liquid lets an object with these five methods decide what it equals. */
 function comparable(value: unknown): object {

@@ -68,6 +68,25 @@ describe('a condition in a template', () => {
     });
   });
 
+  it('stops where it orders a number and a text that is no number, unless something else decides', () => {
+    for (const template of [
+      '{% if "256m" > 100 %}{% endif %}',
+      '{% unless 100 <= "256m" %}{% endunless %}',
+      '{% if "256m" >= "100" %}{% endif %}',
+      '{% if true and "256m" < 100 %}{% endif %}',
+      '{% if not "256m" < 100 or false %}{% endif %}',
+      '{% assign isLarge = "256m" > 100 %}{{ isLarge | json }}',
+      '{{ "256m" > 100 }}',
+      '{{ "256m" | split: "," | where_exp: "heap", "heap > 100" | size }}',
+    ])
+      expect(() => render(template), template).to.throw(/cannot order a number.*line:1/);
+    expectConditions({
+      '"" > 100': false,
+      '"auto" == "auto" or "auto" > 100': true,
+      '"auto" > 100 and "auto" != "auto"': false,
+    });
+  });
+
   it('compares a text with a number or a boolean by its value, and two texts by their spelling', () => {
     expectConditions({
       '"1" == 1': true,
