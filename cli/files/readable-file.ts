@@ -1,15 +1,33 @@
 /* Finds out whether everybody can read a file that would get a secret. */
 import { constants, fstatSync, type Stats } from 'node:fs';
-import type { Finding } from '../../config/engine/findings.ts';
+import { UsageError } from '../program/command-spec.ts';
+import { quoteIfNeeded } from '../program/output.ts';
 
-/** Call it before anything is printed. It returns the check for the empty file, if any, that `>` has opened. */
-export function standardOutputCheck(): (decryptedKeys: readonly string[]) => Finding[] {
-  const stats = statStandardOutput();
-  const isExposed = isPublicFile(stats) && stats?.size === 0;
-  return keys => (isExposed && keys.length > 0 ? [{ code: 'readable-file', keys }] : []);
+export function isOutputPublic(): boolean {
+  return isPublicFile(statStandardOutput());
 }
 
-/** A warning must not fail its command, and standard output may be closed. */
+/**
+ * Call it before anything is printed. It throws if standard output is a file that everybody can read. The mode of that
+ * file stays, since its reader may be another user. `alternative` is another way on, which only some commands have.
+ */
+export function assertPrivateOutput([key]: readonly string[], alternative?: string): void {
+  if (key === undefined || !isOutputPublic()) return;
+  const advice = 'run chmod o-r on it, or set umask 077 before the shell creates it';
+  throw new UsageError(
+    `nothing was printed, because everybody can read the output file, and it would have the decrypted ${quoteIfNeeded(key)}; ${alternative === undefined ? advice : `${alternative}, ${advice}`}`,
+  );
+}
+
+/** `assertPrivateOutput` for a caller that prints the findings of a check. It has none. */
+export function standardOutputCheck(): (decryptedKeys: readonly string[]) => never[] {
+  return keys => {
+    assertPrivateOutput(keys);
+    return [];
+  };
+}
+
+/** Standard output may be closed. */
 function statStandardOutput(): Stats | undefined {
   try {
     return fstatSync(process.stdout.fd);

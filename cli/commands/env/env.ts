@@ -6,7 +6,7 @@ import type { View } from '../../../client/views/view.ts';
 import type { SecretFinder } from '../../../client/views/view-secrets.ts';
 import { isOutline, type Layer, READERS } from '../../../config/engine/read.ts';
 import { escapeInvisible } from '../../../src/wire/text.ts';
-import { standardOutputCheck } from '../../files/readable-file.ts';
+import { assertPrivateOutput } from '../../files/readable-file.ts';
 import { keyPrefix } from '../../options/prefix.ts';
 import { CHILD_COMMAND_HINT } from '../../program/arguments.ts';
 import { ChildCommand, findSpawnProblem } from '../../program/child-command.ts';
@@ -151,7 +151,7 @@ the rest of a move or import. docs/reference/cli-conventions.md has more on sign
     // Close the connection, since the command may run for a long time.
     await client.close();
     if (hasCommand) return startChild(childArgv, variables).waitForExit();
-    report(standardOutputCheck()(view.decryptedKeys));
+    assertPrivateOutput(view.decryptedKeys);
     return flags.sources
       ? printSources(sources, invocation)
       : printVariables(inReferenceOrder(variables), invocation);

@@ -24,7 +24,7 @@ import {
   type StoredEntry,
 } from '../../documents/prefix-document.ts';
 import { withFileErrors } from '../../files/atomic-file.ts';
-import { standardOutputCheck } from '../../files/readable-file.ts';
+import { assertPrivateOutput, isOutputPublic } from '../../files/readable-file.ts';
 import { MAX_SETTINGS_CHARS } from '../../formats/settings.ts';
 import { hasIdentityVariable, IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
 import { resolvePast } from '../../options/past.ts';
@@ -189,26 +189,32 @@ async function exportAll(
       if (name !== output && invocation.flags[name] !== undefined && invocation.flags[output] !== undefined)
         throw new UsageError(`export: --${name} and --${output} are mutually exclusive`);
   const format = parseDocumentFormat('export', invocation.flags.format);
-  const checkOutput = standardOutputCheck();
-  const warnOfOutput = (keys: readonly string[]) => findingPrinter('export')(checkOutput(keys));
   if (format !== undefined) {
-    const masked = new Set(
-      await exportDocument(
-        invocation,
-        format,
-        read,
-        readPolicies,
-        identity === undefined ? undefined : decryptedKeys,
-      ),
+    await exportDocument(
+      invocation,
+      format,
+      read,
+      readPolicies,
+      identity === undefined ? undefined : decryptedKeys,
     );
-    warnOfOutput(decryptedKeys.filter(key => !masked.has(key)));
     return 0;
+  }
+  /** JSON lines are printed as they are read, and a refusal must print nothing. So a public file needs a first pass. */
+  async function* readForPrinting(prefix: string): AsyncGenerator<StoredEntry> {
+    const check = ({ key, lease }: StoredEntry): void => {
+      if (key === decryptedKeys.at(-1) && (lease === undefined || invocation.flags.leased))
+        assertPrivateOutput([key]);
+    };
+    if (isOutputPublic()) for await (const entry of read(prefix)) check(entry);
+    for await (const entry of read(prefix)) {
+      check(entry);
+      yield entry;
+    }
   }
   const progress = new ProgressReporter(invocation.flags.progress);
   const leasedCount = await (to === undefined
-    ? printLines(invocation, read, progress)
+    ? printLines(invocation, identity === undefined ? read : readForPrinting, progress)
     : writeFiles(to, invocation, read, progress, decryptedKeys, readPolicies));
-  if (to === undefined) warnOfOutput(decryptedKeys);
   if (leasedCount > 0 && !invocation.flags.quiet)
     printError(
       `export: ${formatCount(leasedCount, 'key')} left out because of a lease${to === undefined ? ' (--leased prints them)' : ''}`,
@@ -238,14 +244,14 @@ async function* readUnlessEncrypted(
   }
 }
 
-/** Prints the keys as one document. Resolves with those that it has masked. With an identity, `read` adds to `decryptedKeys`. */
+/** Prints the keys as one document. With an identity, `read` adds to `decryptedKeys`. */
 async function exportDocument(
   invocation: ExportInvocation,
   format: DocumentFormat,
   read: EntryReader,
   readPolicies: PolicyReader,
   decryptedKeys: readonly string[] | undefined,
-): Promise<readonly string[]> {
+): Promise<void> {
   const prefix = keyPrefix(invocation.args[0] ?? '/');
   const entries: StoredEntry[] = [];
   for await (const entry of read(prefix)) entries.push(entry);
@@ -264,6 +270,7 @@ async function exportDocument(
   };
   const document = await documentOf(prefix, entries, view);
   const { text, masked } = document;
+  assertPrivateOutput([...decrypted.difference(new Set(masked))]);
   await write(text);
   findingPrinter('export')(document.findings);
   const notes = describeOmissions(document);
@@ -278,7 +285,6 @@ async function exportDocument(
   else if (format === 'json' && !(await isDetectedAsSettings(text)))
     notes.push('the document looks like a list of keys, so import it with --format json');
   for (const note of notes) printNote(invocation, `export: ${note}`);
-  return masked;
 }
 
 /** Prints the keys as JSON lines. Resolves with the number of skipped keys. */

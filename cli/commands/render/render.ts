@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import { extname, resolve } from 'node:path';
 import { parseLayers } from '../../../client/views/layer-names.ts';
 import { stageIfChanged } from '../../files/atomic-file.ts';
-import { standardOutputCheck } from '../../files/readable-file.ts';
+import { assertPrivateOutput } from '../../files/readable-file.ts';
 import { hasIdentityVariable } from '../../options/identity.ts';
 import { keyPrefix } from '../../options/prefix.ts';
 import { runHook } from '../../program/child-command.ts';
@@ -58,7 +58,7 @@ warning says if that may lock out a reader. An ACL is not kept, so set a default
 
 Without --mode, a FILE that everybody can read is refused if it would have a decrypted or sensitive value, or if its template
 reads one. Such a FILE has mode 600 if it is new. So has one that may get a secret later: there is an identity, and a policy
-has secret patterns for its keys.
+has secret patterns for its keys. Nor is a decrypted value printed if standard output is a file that everybody can read.
 
 --check and --then are shell commands. --check gets the path of the new file in RAFTLINE_FILE. That file is hidden, and has
 the directory and extension of FILE. Go's globs match hidden files, so Prometheus may load it before the check rejects it:
@@ -219,8 +219,8 @@ async function writeOutput(
   // A device such as /dev/stdout is written to directly. Replacing it would turn it into a regular file.
   const isFile = out !== undefined && (statSync(out, { throwIfNoEntry: false })?.isFile() ?? true);
   if (!isFile) {
+    if (out === undefined) assertPrivateOutput(decryptedKeys, 'write it with --out');
     saveCache();
-    if (out === undefined) report(standardOutputCheck()(decryptedKeys));
     if (out === undefined) await write(content);
     else await writeToDevice(out, content, { isStream: watch === true });
     return { status: 0, isReplaced: false };

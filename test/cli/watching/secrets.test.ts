@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -341,18 +341,38 @@ describe('secrets in layers', function () {
     expect(readFileSync(join(target, 'db'), 'utf8')).to.equal('plain');
   });
 
-  long.it('get warns if it prints a decrypted value to a new file that others can read', async function () {
+  long.it('no command prints a decrypted value into a file that everybody can read', async function () {
     if (process.platform === 'win32') skip(this, 'Windows has no file modes');
-    await write({ '/prod/password': ours, '/prod/size': '1' });
-    const errorsOfGet = async (key: string, umask: string) => {
-      const get = [process.execPath, PROGRAM, 'get', key, '--identity', identity, '--timeout', '50s'];
-      const script = `umask ${umask}; rm -f value; "$@" --address ${cluster.address('n1')} >value`;
-      return (await promisify(execFile)('sh', ['-c', script, 'sh', ...get], { cwd: directory })).stderr;
-    };
-    expect(await errorsOfGet('/prod/password', '022')).to.include(
-      'warning: other users can read the decrypted "/prod/password" in the output file',
-    );
-    expect(await errorsOfGet('/prod/password', '077'), 'a private file').to.equal('');
-    expect(await errorsOfGet('/prod/size', '022'), 'a plain value').to.equal('');
+    await write({ '/prod/a': '1', '/prod/password': ours });
+    const file = join(directory, 'printed');
+    async function print(mode: number, ...args: string[]) {
+      writeFileSync(file, 'old\n');
+      chmodSync(file, mode);
+      const command = [process.execPath, PROGRAM, ...args, '--identity', identity, '--timeout', '50s'];
+      const script = `"$@" --address ${cluster.address('n1')} >>printed; echo $?`;
+      const { stdout, stderr } = await promisify(execFile)('sh', ['-c', script, 'sh', ...command], {
+        cwd: directory,
+      });
+      expect(statSync(file).mode & 0o777, 'the mode').to.equal(mode);
+      return {
+        status: Number(stdout),
+        text: readFileSync(file, 'utf8'),
+        advises: stderr.includes('umask 077'),
+      };
+    }
+    for (const args of [
+      'get /prod/password',
+      'env /prod/',
+      'render /prod/ --format=json',
+      'export /prod/',
+      'export /prod/ --format=yaml',
+    ])
+      expect(await print(0o644, ...args.split(' ')), args).to.deep.equal({
+        status: 2,
+        text: 'old\n',
+        advises: true,
+      });
+    expect((await print(0o640, 'export', '/prod/')).text, 'a private file').to.include('"ours"');
+    expect(await print(0o644, 'get', '/prod/a'), 'a plain value').to.include({ status: 0, text: 'old\n1\n' });
   });
 });
