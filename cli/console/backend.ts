@@ -165,7 +165,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const violations = await findViolations(currentClient(), policies, [{ key, value }]);
       const rejections = await describeViolations(currentClient(), violations);
       const { isString } = await describeKey(currentClient(), key);
-      const reviewing = reviewKeys(currentClient(), 'set', { key, value }, { kind: 'edit-key' });
+      const reviewing = reviewKeys(currentClient(), 'set', { key, value });
       const { refusals, warnings } = await remarksOf(reviewing.then(({ succeeded }) => succeeded));
       rejections.push(...refusals);
       if (current.lease === undefined)
@@ -187,9 +187,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
         ...writeOptions(mod, message),
         ...(keepLease && { keep: 'lease' as const }),
       };
-      const writing = writeKeys({ client: currentClient() }, 'set', large ? { ...fields, large } : fields, {
-        kind: 'edit-key',
-      });
+      const writing = writeKeys({ client: currentClient() }, 'set', large ? { ...fields, large } : fields);
       return revisionOf(writing.then(({ reply }) => reply));
     },
 
@@ -202,7 +200,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
 
     remove({ key, mod, message }) {
       const fields = { key, ...writeOptions(mod, message) };
-      const writing = writeKeys({ client: currentClient() }, 'remove', fields, { kind: 'edit-key' });
+      const writing = writeKeys({ client: currentClient() }, 'remove', fields);
       return revisionOf(writing.then(({ reply }) => reply));
     },
 

@@ -108,7 +108,12 @@ async function readEdit(client: Client, edit: PolicyEdit) {
         : parsePatternField('the list of sensitive keys', line, [prefix]),
     );
   const { refusals, warnings: notes } = await remarksOf(
-    reviewPatterns(client, prefix, { sensitive }, { kind: 'edit-policy' }),
+    reviewPatterns(
+      client,
+      prefix,
+      { sensitive },
+      { isGiven: false, advice: 'use raftline policy set with --yes, or with none for an empty list' },
+    ),
   );
   problems.push(...refusals);
 

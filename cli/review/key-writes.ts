@@ -2,7 +2,6 @@
 
 import type { Client } from '../../client/client.ts';
 import type { ReplyTo } from '../../client/connection/call.ts';
-import { commonPrefixOf } from '../../client/keys/prefixes.ts';
 import { type BranchFindings, type KeyReview, reviewRequest } from '../../client/tooling/write/key-writes.ts';
 import type { Finding } from '../../config/engine/findings.ts';
 import type { ExactFieldsOf, FieldsOf } from '../../src/wire/request-fields.ts';
@@ -15,7 +14,7 @@ export async function writeKeys<Op extends WriteOp, Given extends string>(
   context: RequestContext,
   op: Op,
   fields: ExactFieldsOf<Op, Given>,
-  options: KeyReview,
+  options: KeyReview = {},
 ): Promise<{ readonly reply: ReplyTo<Op>; readonly findings: readonly Finding[] }> {
   const findings = await printingFailure(context, reviewKeys(context.client, op, fields, options));
   const reply = await sendRequest<Op, Given>(context, op, fields);
@@ -27,17 +26,10 @@ export function reviewKeys<Op extends WriteOp>(
   client: Client,
   op: Op,
   fields: FieldsOf<Op>,
-  options: KeyReview,
+  options: KeyReview = {},
 ): Promise<BranchFindings> {
-  // The modules for schemas are loaded only on demand, since they would slow down every `set`.
-  return reviewRequest(client, { ...fields, op }, options, {
-    async findTyped(keys) {
-      const { readingPoliciesOf } = await import('./policies.ts');
-      const { writingRulesOf } = await import('./schemas.ts');
-      const policies = await readingPoliciesOf(client, [keys.reduce(commonPrefixOf)]);
-      return keys.filter(key => writingRulesOf(policies, `${key}/`).shape.types !== undefined);
-    },
-    findViolations: async environments =>
-      environments.flatMap((await import('./environment-schemas.ts')).findNewViolations),
-  });
+  // The validator is loaded only on demand, since it would slow down every `set`.
+  return reviewRequest(client, { ...fields, op }, options, async environments =>
+    environments.flatMap((await import('./environment-schemas.ts')).findNewViolations),
+  );
 }

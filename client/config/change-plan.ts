@@ -4,7 +4,14 @@
  */
 
 import type { Finding } from '../../config/engine/findings.ts';
-import type { CopyGoal, EditGoal, HiddenKey, Target, Write } from '../../config/engine/plan.ts';
+import {
+  type CopyGoal,
+  type EditGoal,
+  type HiddenKey,
+  type Target,
+  traitsOf,
+  type Write,
+} from '../../config/engine/plan.ts';
 import { isEncryptedAgain } from '../../config/engine/secrets.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
@@ -14,12 +21,14 @@ import type { ClientContext } from '../context/context.ts';
 import { ClientError, localError } from '../errors.ts';
 import type { Diff, Difference } from '../keys/diff.ts';
 import { Exclusion } from '../keys/exclusion.ts';
-import { isSelected } from '../keys/key-selection.ts';
+import { baseOf, isSelected } from '../keys/key-selection.ts';
 import { type KeyState, readState } from '../keys/key-state.ts';
 import type { CallOptions } from '../options.ts';
 import { type ApplyOptions, checkFitsOneRevision, commit, dryRun, isRangeConflict } from './commit.ts';
 import { diffIdOf } from './diff-id.ts';
-import { type ReviewedPlan, type ReviewedWrite, review } from './review.ts';
+import { readBasesOf, Snapshot } from './environments.ts';
+import { readNeighbours } from './neighbours.ts';
+import { type ReviewedPlan, type ReviewedWrite, reviewWithSchemas } from './review.ts';
 import { withoutReencryptions } from './target.ts';
 
 /** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
@@ -90,7 +99,11 @@ export async function changePlanOf(
     hidden = [],
     leased = [],
     skipped = [],
-  } = review(target, goal);
+  } = await reviewWithSchemas(
+    context,
+    traitsOf(goal).restores ? target : await withContext(context, state, target, goal, options),
+    goal,
+  );
   const writes = unsorted.toSorted((a, b) => byCodePoint(a.key, b.key));
   const decrypted = await decryptCopies(context, target, goal, writes, identity, options);
   const skippedAs = (wanted: string) =>
@@ -116,6 +129,23 @@ export async function changePlanOf(
     },
     findings,
   };
+}
+
+/** Adds what only the rules for new values need: the keys beside the selection, and the bases of its layers. */
+async function withContext(
+  context: ClientContext,
+  { keys }: KeyState,
+  target: Target,
+  goal: CopyGoal | EditGoal,
+  options: CallOptions,
+): Promise<Target> {
+  const { read } = new Snapshot(context, options);
+  const isRead = (key: string) => isSelected(keys, key);
+  const [neighbours, baseEntries] = await Promise.all([
+    readNeighbours(context, target, [...goal.values.keys()], isRead, read),
+    target.baseEntries ?? readBasesOf(context, baseOf(keys), target.entries, options),
+  ]);
+  return { ...target, neighbours, baseEntries };
 }
 
 async function decryptCopies(

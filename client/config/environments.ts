@@ -1,6 +1,7 @@
 /* Reads a layer with its bases: as it is, as it was, or as it would be after a change. */
 
-import { layerOfBaseKey } from '../../config/document/base.ts';
+import { baseKeyOf, isBaseKey, layerOfBaseKey } from '../../config/document/base.ts';
+import { directoriesOf } from '../../config/document/outline.ts';
 import { findBrokenChain, type LayerTexts, type Texts } from '../../config/engine/environment.ts';
 import type { Finding } from '../../config/engine/findings.ts';
 import type { Version } from '../../config/engine/plan.ts';
@@ -9,7 +10,7 @@ import { localError } from '../errors.ts';
 import { baseOf, type KeySelection } from '../keys/key-selection.ts';
 import { readPastState, readState } from '../keys/key-state.ts';
 import type { CallOptions } from '../options.ts';
-import { ignoreUnreadable, readChains } from './bases.ts';
+import { baseKeysIn, ignoreUnreadable, readChains } from './bases.ts';
 
 /** The keys without a lease that have a prefix, in one state of the store. It rejects if they cannot be read. */
 export type LayerSource = (prefix: string) => Promise<Texts>;
@@ -98,6 +99,23 @@ export async function readBaseEntries(baseKeys: Texts, source: LayerSource): Pro
   const chains = await readChains(layers, next => add(next.filter(prefix => !layers.includes(prefix))));
   await add(chains.flatMap(chain => chain.slice(0, -1)).filter(prefix => !read.has(prefix)));
   return new Map([...texts].map(([key, value]) => [key, { value }]));
+}
+
+/** The `baseEntries` of a target with this prefix and these entries: for the layers around it, and those inside it. */
+export async function readBasesOf(
+  context: ClientContext,
+  prefix: string,
+  entries: ReadonlyMap<string, Version>,
+  options: CallOptions = {},
+): Promise<Map<string, Version>> {
+  const own = [...entries].flatMap(([key, { value }]) =>
+    isBaseKey(key) ? [[key, value ?? ''] as const] : [],
+  );
+  const outer = await baseKeysIn(
+    context,
+    options,
+  )(directoriesOf(prefix).filter(layer => !entries.has(baseKeyOf(layer))));
+  return readBaseEntries(new Map([...outer, ...own]), new Snapshot(context, options).read);
 }
 
 /** A layer over its bases, before and after a change. */

@@ -62,11 +62,6 @@ export function digestOf(text: string): string {
   return hash.update(text).digest('base64url').slice(0, DIGEST_CHARS);
 }
 
-export interface RecordedPolicy extends PlanPolicy {
-  /** Set if the policy keeps versions like that of a layer, but no run of `apply` has written it. */
-  readonly isUnrecorded?: boolean;
-}
-
 /**
  * Adds what the records of `apply` say to the policies of their layers, as far as the user may read them. Only the layers
  * that may hold a key with one of these prefixes are looked up.
@@ -76,7 +71,7 @@ export function withRecords<Policy extends ListedPolicy>(
   policies: readonly Policy[],
   prefixes: readonly string[],
   options: CallOptions = {},
-): Promise<(Policy & RecordedPolicy)[]> {
+): Promise<(Policy & PlanPolicy)[]> {
   // The key of a record may be too long, and then no run has applied its prefix.
   const ignoreUnreadable = ignoring('DENIED', 'BAD_REQUEST');
   const get = (key: string) => context.request('get', { key }, options).catch(ignoreUnreadable);
@@ -93,10 +88,12 @@ export function withRecords<Policy extends ListedPolicy>(
         recipients === undefined ? get(provenanceKeyOf(prefix)) : undefined,
         partial ? get(baseKeyOf(prefix)) : undefined,
       ]);
-      if (records?.count === 0) return { ...policy, isUnrecorded: true };
+      if (records?.count === 0) return { ...policy, isApplied: false };
       const forbidden = patternsIn(provenance?.value);
       const hasLostBase = baseKey?.value === null && recordsBase(await get(recordKeyOf(prefix)));
-      return forbidden === undefined && !hasLostBase ? policy : { ...policy, forbidden, hasLostBase };
+      // Only `apply` writes a base key.
+      const isApplied = records !== undefined || typeof baseKey?.value === 'string' || undefined;
+      return { ...policy, isApplied, forbidden, hasLostBase };
     }),
   );
 }

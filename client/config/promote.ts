@@ -36,7 +36,7 @@ export async function planPromote(
     readState(context, from, options),
     isAlone || only?.isAlone ? [] : findOtherBase(baseKeysIn(context, options), fromBase, toBase, prune),
   ]);
-  judge('promote', otherBase);
+  judge(otherBase);
   const { entries } = source;
   const target = await readState(context, to, options);
   // With `prune`, a mistyped source would empty the target.

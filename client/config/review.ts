@@ -1,16 +1,15 @@
 /* Plans a change, and judges its findings by the table of verdicts. `commit` takes only the writes that come from here. */
 
-import {
-  type ChangeKind,
-  describeFindings,
-  type Finding,
-  kindOfChange,
-  type Verdict,
-  verdictOf,
-} from '../../config/engine/findings.ts';
+import { policiesNear } from '../../config/document/policy-index.ts';
+import { describeFindings, type Finding, VERDICTS, type Verdict } from '../../config/engine/findings.ts';
 import { type Goal, type Plan, plan, type Target, type Write } from '../../config/engine/plan.ts';
 import { failure } from '../../src/wire/errors.ts';
+import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
+import { loadValidator } from '../age/packages.ts';
+import type { ClientContext } from '../context/context.ts';
 import { ClientError } from '../errors.ts';
+import { commonPrefixOf } from '../keys/prefixes.ts';
+import { listPolicies } from './policies.ts';
 
 declare const REVIEWED: unique symbol;
 
@@ -33,30 +32,96 @@ export class Refusal extends ClientError {
 
 const MAX_NAMED_SLIPS = 5;
 
-/** How a user confirms each kind of change that has the verdict `confirm`. */
-const CONFIRMATIONS: { readonly [Kind in ChangeKind]?: string } = {
-  set: 'add --yes',
-  'edit-key': 'use raftline set --yes',
-  policy: 'add --yes',
-  'edit-policy': 'use raftline policy set with --yes, or with none for an empty list',
+/** How a user gets past the findings with the verdict `confirm`. */
+export interface Confirmation {
+  readonly isGiven: boolean;
+  /** What the refusal advises. */
+  readonly advice: string;
+}
+
+/** Most writers have no flag for that. */
+const NO_FLAG: Confirmation = {
+  isGiven: false,
+  advice: 'change that key with raftline set --yes or raftline remove --yes',
 };
 
-/** Throws a `Refusal` if a rule forbids the change. */
-export function review(target: Target, goal: Goal, isConfirmed = false): ReviewedPlan {
+/** For a command whose `--yes` confirms. */
+export function confirmedBy(yes: boolean | undefined): Confirmation {
+  return { isGiven: yes === true, advice: 'add --yes' };
+}
+
+/** Throws a `Refusal` if a rule forbids the change. This is for a target whose schemas need not be consulted. */
+export function review(target: Target, goal: Goal, confirmation?: Confirmation): ReviewedPlan {
+  return judged(plan(target, goal), confirmation);
+}
+
+/** Like `review`, but where a schema gives a member a type, the nodes check that. A schema is loaded only before a refusal. */
+export async function reviewWithSchemas(
+  context: ClientContext,
+  target: Target,
+  goal: Goal,
+  confirmation?: Confirmation,
+): Promise<ReviewedPlan> {
   const planned = plan(target, goal);
-  const findings = judge(kindOfChange(goal), planned.findings, isConfirmed);
-  return { ...planned, writes: planned.writes as ReviewedWrite[], findings };
+  const isAboutType = ({ code }: Finding) =>
+    code === 'retyped' || code === 'unlike-before' || code === 'split-name';
+  const doubted = planned.findings.filter(isAboutType).flatMap(({ keys }) => keys);
+  const typed = await findTypedKeys(context, target.policies, doubted);
+  const findings = planned.findings.filter(
+    finding => !isAboutType(finding) || !finding.keys.every(key => typed.has(key)),
+  );
+  return judged({ ...planned, findings }, confirmation);
+}
+
+async function findTypedKeys(
+  context: ClientContext,
+  known: Target['policies'],
+  names: readonly string[],
+): Promise<Set<string>> {
+  const typed = new Set<string>();
+  const keys = names.map(name => context.canonicalKey(name));
+  if (
+    !keys.some(key =>
+      policiesNear(known as readonly ListedPolicy[], key).some(policy => policy.hasSchema ?? policy.schema),
+    )
+  )
+    return typed;
+  const root = context.absoluteKey('');
+  const listed = await listPolicies(context, {}, keys.reduce(commonPrefixOf));
+  const schemas = listed.flatMap(({ prefix, base = '', schema }) =>
+    schema === undefined
+      ? []
+      : {
+          prefix: root === '' ? prefix : context.absoluteKey(prefix).slice(0, -base.length || undefined),
+          schema,
+          isStandard: true,
+        },
+  );
+  const { declaresType } = await loadValidator();
+  for (const name of names) {
+    const key = context.absoluteKey(name);
+    if (schemas.some(policy => key.startsWith(policy.prefix) && declaresType(policy, key))) typed.add(name);
+  }
+  return typed;
+}
+
+function judged(planned: Plan, confirmation: Confirmation | undefined): ReviewedPlan {
+  return {
+    ...planned,
+    writes: planned.writes as ReviewedWrite[],
+    findings: judge(planned.findings, confirmation),
+  };
 }
 
 /** The second half of `review`, also for what a policy or the history shows. Returns the warnings and the notes. */
-export function judge(kind: ChangeKind, findings: readonly Finding[], isConfirmed = false): Finding[] {
+export function judge(findings: readonly Finding[], { isGiven, advice }: Confirmation = NO_FLAG): Finding[] {
   const having = (...verdicts: Verdict[]) =>
-    findings.filter(({ code, keys }) => keys.length > 0 && verdicts.includes(verdictOf(code, kind)));
-  const [refused, unconfirmed] = [having('refuse'), isConfirmed ? [] : having('confirm')];
+    findings.filter(({ code, keys }) => keys.length > 0 && verdicts.includes(VERDICTS[code]));
+  const [refused, unconfirmed] = [having('refuse'), isGiven ? [] : having('confirm')];
   const reasons = describeFindings(refused, 'cli');
   // --yes overrides all of these, so they are named together.
   const slips = describeFindings(unconfirmed, 'cli').slice(0, MAX_NAMED_SLIPS).join('. Also, ');
-  if (slips !== '') reasons.push(`${slips}; if you mean it, ${CONFIRMATIONS[kind]}`);
+  if (slips !== '') reasons.push(`${slips}; if you mean it, ${advice}`);
   if (reasons.length > 0) throw new Refusal(reasons, (refused[0] ?? unconfirmed[0])?.keys[0]);
   return having('warn', 'note');
 }

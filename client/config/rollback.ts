@@ -66,8 +66,7 @@ export async function planRollback(
   if (isAlone || only?.isAlone) return planned;
   const strays = await review.findStrayMembers();
   const incomplete = strays.filter(({ code, keys }) => code === 'rollback-incomplete' && keys.length > 0);
-  if (incomplete.length === 0)
-    return { ...planned, findings: [...planned.findings, ...judge('rollback', strays)] };
+  if (incomplete.length === 0) return { ...planned, findings: [...planned.findings, ...judge(strays)] };
 
   const parts = await review.completeParts();
   // Each of several steps is incomplete on its own.
@@ -99,7 +98,7 @@ async function planOneRollback(
     planCopy(context, target, source, exclusion, settings),
     loadPolicies(context, options),
   ]);
-  judge('rollback', await findSplitRevision(context, past, planned.plan, options));
+  judge(await findSplitRevision(context, past, planned.plan, options));
   const { keys, base } = scope;
   const name = context.canonicalKey(baseOf(keys));
   const rollback = {
@@ -116,7 +115,7 @@ async function planOneRollback(
     identity: identityFrom(context, settings),
   };
   const review = new RollbackReview(context, rollback, policies, options);
-  judge('rollback', await review.findBrokenChains());
+  judge(await review.findBrokenChains());
   return { planned, review };
 }
 
@@ -140,7 +139,7 @@ async function findRollbackOfParent(
       ...settings,
       includeEncrypted: includesEncrypted,
     });
-    judge('rollback', await review.findStrayMembers());
+    judge(await review.findStrayMembers());
   } catch (error) {
     if (error instanceof ClientError) return undefined;
     throw error;

@@ -1,12 +1,12 @@
 /* A finding is something that succeeds but is probably not what the user wants. It is data until it is reported. */
 
 import type { Audience, Describers } from './findings/phrases.ts';
-import { type ChangeKind, kindOfChange, type Verdict, verdictOf } from './findings/verdicts.ts';
+import { VERDICTS, type Verdict } from './findings/verdicts.ts';
 import { PLAN_DESCRIBERS, type PlanFinding } from './planning/warnings.ts';
 import { READ_DESCRIBERS, type ReadFinding } from './reading/warnings.ts';
 
-export type { Audience, ChangeKind, Verdict };
-export { kindOfChange, verdictOf };
+export type { Audience, Verdict };
+export { VERDICTS };
 
 /** Every finding has a `code` and the `keys` that it concerns. Its other members are facts, and never values. */
 export type Finding = ReadFinding | PlanFinding;
@@ -15,7 +15,7 @@ const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS
 
 /** Whether a finding is routine, so that nobody has to act. */
 export function isNote({ code }: Finding): boolean {
-  return verdictOf(code) === 'note';
+  return VERDICTS[code] === 'note';
 }
 
 /** One text for all findings that differ only in their keys, in the order of their first occurrence. */

@@ -5,28 +5,44 @@
  * This is a pure function. The client loads the target and decrypts. Its `review` calls this, and judges the findings.
  */
 
-import { kindOfChange, verdictOf } from './findings/verdicts.ts';
-import type { Draft, Goal, Plan, Target, ValuesGoal, Write } from './planning/goals.ts';
+import { traitsOf } from './planning/change.ts';
+import type { Draft, Goal, KeysGoal, Plan, Target, Write } from './planning/goals.ts';
 import { withGuards } from './planning/guards.ts';
 import { Inheritance, withInheritedTypes } from './planning/inheritance.ts';
 import { findListTails } from './planning/list-tails.ts';
 import { planMove } from './planning/move-keys.ts';
 import { findPatternProblems, PATTERN_SETTINGS } from './planning/pattern-rules.ts';
+import { applyRules } from './planning/rules.ts';
 import { planValues } from './planning/set-values.ts';
-import { keysAround, planKeys } from './planning/single-keys.ts';
+import { keysAround, listedRivalsOf } from './planning/surroundings.ts';
 import type { HiddenKey } from './planning/warnings.ts';
-import { applyRules } from './secrets/rules.ts';
 import { hasEncryptedPart } from './secrets.ts';
 
-export type { CopyGoal, EditGoal, ImportGoal, KeysGoal, PlanPolicy, Version } from './planning/goals.ts';
+export type {
+  CopyGoal,
+  EditGoal,
+  ImportGoal,
+  KeysGoal,
+  MoveGoal,
+  PlanPolicy,
+  Version,
+} from './planning/goals.ts';
 export type { Goal, HiddenKey, Plan, Target, Write };
-export { findListTails, findPatternProblems, keysAround, PATTERN_SETTINGS, withInheritedTypes };
+export {
+  findListTails,
+  findPatternProblems,
+  keysAround,
+  listedRivalsOf,
+  PATTERN_SETTINGS,
+  traitsOf,
+  withInheritedTypes,
+};
 
 export function plan(target: Target, goal: Goal): Plan {
-  const inherited = new Inheritance(target, 'values' in goal ? goal.values.keys() : []);
+  const inherited = new Inheritance(target, 'values' in goal ? goal.values.keys() : [target.base]);
   const draft = draftOf(target, goal, inherited);
   const findings = [...draft.findings, ...applyRules(target, goal, draft, inherited)].filter(
-    ({ code, keys }) => keys.length > 0 && verdictOf(code, kindOfChange(goal)) !== 'off',
+    ({ keys }) => keys.length > 0,
   );
   return { ...draft, ...withGuards(target, goal, draft.writes), findings };
 }
@@ -34,9 +50,18 @@ export function plan(target: Target, goal: Goal): Plan {
 function draftOf(target: Target, goal: Goal, inherited: Inheritance): Draft {
   if (goal.kind === 'move') return planMove(target, goal);
   if (goal.kind === 'rotate') return planRotation(target);
-  return goal.kind === 'set' || goal.kind === 'edit-key'
-    ? planKeys(target, goal, inherited)
-    : planValues(target, goal as ValuesGoal, inherited);
+  return goal.kind === 'set' ? planKeys(target, goal) : planValues(target, goal, inherited);
+}
+
+/** The request is sent as it is, so an unchanged value is a write too. Only the known keys appear as removals. */
+function planKeys({ entries }: Target, { values, removes }: KeysGoal): Draft {
+  const removed = [...entries.keys()].filter(key => removes?.(key) && !values.has(key));
+  const writes = [...values.keys(), ...removed].map(key => ({
+    key,
+    before: entries.get(key),
+    after: values.get(key),
+  }));
+  return { writes, findings: [] };
 }
 
 function planRotation({ entries, policies }: Target): Draft {

@@ -291,10 +291,11 @@ export function forbiddenPartsOf(
 
 /** False if no rule refuses the import of a value as bulk data, whatever is stored. */
 export function mayBeRefused(policies: readonly PlanPolicy[], key: string, value: string): boolean {
-  if (isSuspectAnywhere(value) || forbiddenPartsOf(policies, key, value).length > 0) return true;
-  if (sensitivePoliciesOf(policies, key).length === 0) return false;
-  // An item of a list may lose its secret.
-  return key.includes('[') || value.includes('[') || holdsLikelySecret(key, value);
+  return (
+    isSuspectAnywhere(value) ||
+    forbiddenPartsOf(policies, key, value).length > 0 ||
+    sensitivePoliciesOf(policies, key).length > 0
+  );
 }
 
 /** Whether a rule may refuse a value even where no policy applies. */

@@ -9,10 +9,11 @@ import { type KeyOp, operationsOf } from '../../src/wire/key-ops.ts';
 import { type ValueWrite, type WriteRequest, writesValue } from '../../src/wire/ops.ts';
 import type { LoggedViolation, Violation } from '../../src/wire/policy-ops.ts';
 import { isOutline, type OutlineLookup } from '../document/outline.ts';
+import { pathOf, shapeAt } from '../document/paths.ts';
 import { invalidIntegers } from './counters.ts';
 import type { BrokenRule } from './evaluator.ts';
-import { type SchemaPolicy, withSchema } from './policy-schemas.ts';
-import type { KeyRules } from './standard-schema.ts';
+import { loadSchema, type SchemaPolicy, withSchema } from './policy-schemas.ts';
+import { type KeyRules, StandardSchema } from './standard-schema.ts';
 import { MAX_WORK_PER_REQUEST, type Validation, withinBudget } from './work.ts';
 
 /** Returns the policies with a schema that apply to a key. */
@@ -108,4 +109,15 @@ function* violationsOf(
 ): Validation<Violation[]> {
   const rules = yield* withSchema(policy, check, broken => [broken]);
   return rules.map(broken => ({ key, prefix: policy.prefix, ...broken }));
+}
+
+/** Whether the schema of a policy gives a type to the member that a key below its prefix stands for. */
+export function declaresType(policy: SchemaPolicy, key: string): boolean {
+  const loading = loadSchema(policy);
+  let step = loading.next();
+  while (!step.done) step = loading.next();
+  return (
+    step.value instanceof StandardSchema &&
+    shapeAt(pathOf(policy.prefix, key), step.value.shape).types !== undefined
+  );
 }

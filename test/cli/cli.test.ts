@@ -187,7 +187,7 @@ describe(
           '{"op":"set","key":"/held","value":"b","if":{"absent":true},"id":5}',
         ],
         [['list', '/he', '--values'], '{"op":"list","prefix":"/he","values":true,"id":1}'],
-        [['remove', '/absent'], '{"op":"remove","key":"/absent","id":1}'],
+        [['remove', '/absent'], '{"op":"remove","key":"/absent","id":3}'],
         [['ping'], '{"op":"ping","id":1}'],
         [['hello'], '{"op":"hello","id":1}'],
       ] as const) {
@@ -350,14 +350,7 @@ describe(
     it('--timeout limits how long a command waits', async () => {
       const silentServer = await startScriptedServer(() => {});
       const startedAt = now();
-      const { status, err } = await run([
-        'remove',
-        '/k',
-        '--address',
-        silentServer.address,
-        '--timeout',
-        '100',
-      ]);
+      const { status, err } = await run(['add', '/k', '--address', silentServer.address, '--timeout', '100']);
       expect(now() - startedAt).to.be.within(100, 1_000);
       expect(status).to.equal(3);
       expect(err).to.include('did not respond within 100 ms').and.include('may or may not have been applied');

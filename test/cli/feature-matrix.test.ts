@@ -59,6 +59,7 @@ const COMMANDS = {
   'edit {p}b': [0, 'is set'],
   'history {p}a': [0, 'set\t{value}\n'],
   'changes {p} --since 1h': [0, 'set\t{p}a\t{value}'],
+  'show {p}b': [0, 'b\t2\t{p}'],
   'diff {p} --rev {rev}': [0],
   'diff {p} {p}copy/': [1, '- b: 2'],
   'rollback {p} --rev {previous}': [0, '1 key removed'],

@@ -55,7 +55,7 @@ written, the exit status is 1, and the error names a file that contains your edi
 
 A missing key is created. The final newline that most editors add is removed if the old value did not end with one, or if the
 new value of a missing or an encrypted key is a single line. With --bytes, the file is stored exactly as it was saved.
-edit refuses the slips that set refuses, and a blank in place of a secret.
+edit refuses the slips that set refuses.
 
 Like set, edit detaches a key from its lease, and warns that the key will not expire. --keep-lease keeps the lease, which must be
 your own unless you have all permissions.
@@ -108,7 +108,7 @@ async function editKey(invocation: EditInvocation, client: Client): Promise<numb
     try {
       const written = isUnchanged
         ? undefined
-        : await writeKeys({ client }, 'set', fields, { kind: 'edit-key', plain: original });
+        : await writeKeys({ client }, 'set', fields, { plain: original });
       findingPrinter('edit')(written?.findings ?? []);
     } catch (error) {
       if (hasCode(error, 'LEASE_NOT_FOUND'))

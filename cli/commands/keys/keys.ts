@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { fstatSync } from 'node:fs';
 import type { Client } from '../../../client/client.ts';
+import { confirmedBy } from '../../../client/config/review.ts';
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { ignoring } from '../../../client/errors.ts';
 import type { Entry, PageReply } from '../../../client/results.ts';
@@ -241,8 +242,7 @@ docs/reference/documents.md).
       mod !== undefined ? { mod } : absent ? { absent: true } : undefined;
     const fields = { key, value, if: condition, ttl, lease, ...messageOf(invocation) };
     const { reply, findings } = await writeKeys(context, 'set', fields, {
-      kind: 'set',
-      isConfirmed: invocation.flags.yes,
+      confirmation: confirmedBy(invocation.flags.yes),
     });
     const ttlNote = ttl === undefined ? '' : `, for ${ttl} s`;
     await printConfirmation(invocation, `${quoteIfNeeded(key)} is set, mod ${reply.mod}${ttlNote}`);
@@ -364,7 +364,7 @@ prefix in a txn.
     if (prefix && !yes && !(await confirmPrefixRemoval(key, context)))
       return reportNoResult(invocation, 'remove: nothing was removed');
     const fields = { ...(prefix ? { prefix: key } : { key }), ...messageOf(invocation) };
-    const { reply } = await writeKeys(context, 'remove', fields, { kind: 'set', isConfirmed: yes });
+    const { reply } = await writeKeys(context, 'remove', fields, { confirmation: confirmedBy(yes) });
     if (reply.removed === 0) {
       const { client } = context;
       const reason = prefix
@@ -512,7 +512,7 @@ result as a line of JSON. Exits with 1 if a condition failed. Each branch is che
       context,
       'txn',
       { ...fields, ...messageOf(invocation) },
-      { kind: 'set', isConfirmed: invocation.flags.yes },
+      { confirmation: confirmedBy(invocation.flags.yes) },
     );
     if (!invocation.flags.json) {
       for (const result of reply.results) await print(JSON.stringify(result));

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../../../client/client.ts';
 import type { Policy, PolicyChange } from '../../../client/config/policies.ts';
+import { confirmedBy } from '../../../client/config/review.ts';
 import { reviewPatterns } from '../../../client/tooling/policy/policy-change.ts';
 import { reviewRecipients } from '../../../config/engine/secrets.ts';
 import { checkSchemaText } from '../../../config/schema/schema-text.ts';
@@ -125,7 +126,7 @@ needs a --recipient. docs/reference/documents.md says which globs need --yes.
     async set(invocation, { client }) {
       const change = await parseSettings(invocation);
       const prefix = await resolvePrefix(invocation, client);
-      await reviewPatterns(client, prefix, change, { kind: 'policy', isConfirmed: invocation.flags.yes });
+      await reviewPatterns(client, prefix, change, confirmedBy(invocation.flags.yes));
       const reply = await notingLosses(invocation, client, prefix, () => client.setPolicy(prefix, change));
       if (invocation.flags.json) await print(JSON.stringify(reply));
       await printConfirmation(invocation, `the policy of ${quoteIfNeeded(prefix)} is set`);

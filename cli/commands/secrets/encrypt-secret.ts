@@ -73,7 +73,7 @@ async function tokenFor(
   const ageFile = ageFileOf(secret);
   const stored = ageFile && (await findStoredToken(context, layer, ageFile, isInList));
   if (stored) return stored;
-  if (startsWithToken(secret)) judge('set', [{ code: 'unusable-token', keys: [key] }]);
+  if (startsWithToken(secret)) judge([{ code: 'unusable-token', keys: [key] }]);
   const violation = findViolation(secret, key, layer, place);
   if (violation !== undefined) reject(violation);
   return encryptFor(secret, key, layer, place);

@@ -1,10 +1,8 @@
 import { isBaseKey } from '../../../config/document/base.ts';
-import { directoriesOf } from '../../../config/document/outline.ts';
 import { type PlanPolicy, type Version, withInheritedTypes } from '../../../config/engine/plan.ts';
 import type { Identity } from '../../age/identity.ts';
-import { baseKeysIn } from '../../config/bases.ts';
 import { changePlanOf, type PlanWithFindings } from '../../config/change-plan.ts';
-import { readBaseEntries, Snapshot } from '../../config/environments.ts';
+import { readBasesOf } from '../../config/environments.ts';
 import {
   byKey,
   contextOfClient,
@@ -13,7 +11,6 @@ import {
   loadPolicies,
   targetOf,
 } from '../../config/target.ts';
-import type { ClientContext } from '../../context/context.ts';
 import { readState } from '../../keys/key-state.ts';
 import { textsOf } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
@@ -58,7 +55,7 @@ export async function loadDocument(
   const state = await readState(context, { keys: prefix, base: prefix }, {});
   const [target, baseEntries] = await Promise.all([
     targetOf(context, state, {}),
-    readBasesOf(context, prefix, state.entries.values()),
+    readBasesOf(context, prefix, byKey(state.entries.values())),
   ]);
   const entries = new Map(target.entries);
   const texts = new Map<string, string>();
@@ -94,22 +91,12 @@ export async function withTypesOfBases(
   prefix: string,
   entries: readonly Entry[],
 ): Promise<Entry[]> {
-  const baseEntries = await readBasesOf(contextOfClient(client), prefix, entries);
+  const baseEntries = await readBasesOf(contextOfClient(client), prefix, byKey(entries));
   const unleased = entries.filter(({ key, lease }) => lease === undefined && !isBaseKey(key));
   const shown = byKey(entries);
   for (const [key, value] of withInheritedTypes({ prefix, texts: textsOf(unleased) }, baseEntries))
     if (value !== shown.get(key)?.value) shown.set(key, { key, value, create: 0, mod: 0, version: 0 });
   return [...shown.values()];
-}
-
-async function readBasesOf(
-  context: ClientContext,
-  prefix: string,
-  entries: Iterable<Entry>,
-): Promise<Map<string, Version>> {
-  const own = textsOf([...entries].filter(({ key }) => isBaseKey(key)));
-  const outer = await baseKeysIn(context)(directoriesOf(prefix).filter(directory => directory !== prefix));
-  return readBaseEntries(new Map([...outer, ...own]), new Snapshot(context).read);
 }
 
 async function decrypted(

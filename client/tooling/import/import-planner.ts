@@ -14,7 +14,7 @@ import {
   type Target,
   type Version,
 } from '../../../config/engine/plan.ts';
-import { isContainer, mayBeRefused, secretsOf } from '../../../config/engine/secrets.ts';
+import { mayBeRefused, secretsOf } from '../../../config/engine/secrets.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { excerpt } from '../../../src/wire/text.ts';
@@ -22,13 +22,14 @@ import type { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
 import { readBaseEntries, Snapshot } from '../../config/environments.ts';
 import { mayBeApplied, withRestoredBases } from '../../config/layer-records.ts';
+import { readNeighbours } from '../../config/neighbours.ts';
 import type { Policy } from '../../config/policies.ts';
 import {
   exemptFromReview,
   judge,
   type ReviewedPlan,
   type ReviewedWrite,
-  review,
+  reviewWithSchemas,
 } from '../../config/review.ts';
 import { byKey, contextOfClient, withoutReencryptions } from '../../config/target.ts';
 import type { ReplyTo } from '../../connection/call.ts';
@@ -37,6 +38,7 @@ import { WITH_OUTLINES } from '../../context/outlines.ts';
 import { ignoreUnsupported, ignoring } from '../../errors.ts';
 import { batchesOf } from '../../keys/batches.ts';
 import { rangeOfPrefix } from '../../keys/key-selection.ts';
+import { readEntries, readScattered } from '../../keys/scattered.ts';
 import { readSurroundings, textsOf } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
 import {
@@ -45,9 +47,7 @@ import {
   MAX_COMPARED_CHARS,
   rangesOfMembers,
   readBatch,
-  readEntries,
   readMembers,
-  readScattered,
   type StoredMembers,
   streamEntries,
 } from '../read/stored-members.ts';
@@ -58,6 +58,9 @@ import type { SourceSummary } from './source-summary.ts';
 
 /** Beyond this total, the secrets that --prune finds are bulk data, and their values are not held. */
 const MAX_PRUNED_SECRET_CHARS = 4 * 1_048_576;
+
+/** Bounds what an import reads of the keys that its file does not name. */
+const NEIGHBOURS_PER_PAGE = 1_000;
 
 /** A warning names only a few keys, and bulk data could have a finding for each. Only new codes exceed this. */
 const MAX_FINDINGS = 10_000;
@@ -135,6 +138,8 @@ interface Document {
   readonly members: StoredMembers;
   /** The keys around the prefix, and the prefix itself if the source has it as a key. */
   readonly around: readonly Entry[];
+  /** The first keys of the prefix. Undefined for an export, and if they cannot be read. */
+  readonly firstPage: ReplyTo<'range'> | undefined;
   /** Only for a configuration file. */
   readonly user: ReplyTo<'whoami'> | undefined;
 }
@@ -167,18 +172,26 @@ export class ImportPlanner {
       );
       return this.#planBulkData(base);
     }
-    const [baseKeys, members, surroundings, own, user] = await Promise.all([
+    const [baseKeys, members, surroundings, own, user, firstPage] = await Promise.all([
       this.#readBaseKeysNear(base, new Set(keys.flatMap(directoriesOf))),
       this.#readMembers(base, segments, values),
       readSurroundings(this.#context, base, {}),
       readEntries(this.#context, values.has(base) ? [base] : []),
       request.file && this.#context.request('whoami', {}).catch(ignoreUnsupported),
+      request.isExport ? undefined : this.#readFirstPage(base),
     ]);
     await this.#loadBases([...baseKeys, ...(members?.entries ?? [])], () =>
       values.entries().map(([key, { value }]) => ({ key, value: value ?? '' })),
     );
     if (members === undefined) return this.#planBulkData(base);
-    return this.#planDocument(base, { values, segments, members, around: [...surroundings, ...own], user });
+    return this.#planDocument(base, {
+      values,
+      segments,
+      members,
+      around: [...surroundings, ...own],
+      user,
+      firstPage,
+    });
   }
 
   /** The base keys of the layers around a prefix, and of the applied ones below it, or those of them in `directories`. */
@@ -196,7 +209,7 @@ export class ImportPlanner {
     this.#baseEntries = await readBaseEntries(textsOf(known.filter(({ key }) => isBaseKey(key))), read);
     if (!isExport || summary?.hasBaseKeys === false) return;
     const restored = await baseKeysAmong(keys);
-    judge('export', await findChainsBrokenBy(restored, keys, read));
+    judge(await findChainsBrokenBy(restored, keys, read));
     this.#basis = {
       ...this.#basis,
       policies: withRestoredBases(this.#basis.policies, new Set(restored.keys())),
@@ -228,7 +241,7 @@ export class ImportPlanner {
 
   async #planDocument(
     base: string,
-    { values, segments, members, around, user }: Document,
+    { values, segments, members, around, user, firstPage }: Document,
   ): Promise<ImportPlan> {
     const keys = [...values.keys()];
     const pruned = await this.#findPruned(base, members.entries);
@@ -242,9 +255,33 @@ export class ImportPlanner {
     const ranges = wholePrefix ?? (isMerged ? rangesOfMembers(base, segments) : []);
     const goal = { values, ...this.#pruningGoal(base, pruned, tail) };
     const guarded = members.isPartial ? {} : { guarded: { rev, ranges } };
-    const whole = await this.#planGoal({ base, entries, ...guarded }, goal);
+    const neighbours = await this.#readNeighbours(base, entries, keys, firstPage);
+    const whole = await this.#planGoal({ base, entries, neighbours, ...guarded }, goal);
     const planned = withoutForbiddenOutlines(user, whole, keys);
     return this.#assemble(planned, pruned, [planned], () => resultsOf(planned, keys));
+  }
+
+  /** One page has all keys of most prefixes, so that no other spelling of a new key has to be looked up. */
+  #readFirstPage(base: string): Promise<ReplyTo<'range'> | undefined> {
+    return this.#context
+      .request('range', { ...rangeOfPrefix(base), limit: NEIGHBOURS_PER_PAGE })
+      .catch(ignoring('DENIED', 'BAD_REQUEST', 'UNKNOWN_OP', 'WRONG_STAGE'));
+  }
+
+  async #readNeighbours(
+    base: string,
+    entries: Target['entries'],
+    keys: readonly string[],
+    firstPage: Document['firstPage'],
+  ): Promise<Target['entries']> {
+    if (this.#request.isExport) return new Map();
+    const page = byKey(firstPage?.entries.filter(({ key }) => !entries.has(key)) ?? []);
+    const known = {
+      entries: new Map<string, Version>([...entries, ...page]),
+      policies: this.#basis.policies,
+    };
+    const isRead = (key: string) => firstPage !== undefined && !firstPage.more && key.startsWith(base);
+    return new Map<string, Version>([...page, ...(await readNeighbours(this.#context, known, keys, isRead))]);
   }
 
   /** The keys of the stored list items that a properties file no longer has. */
@@ -269,10 +306,9 @@ export class ImportPlanner {
     const { policies } = this.#basis;
     const withLostBase = policies.filter(({ hasLostBase }) => hasLostBase);
     const hasRules = !isExport || policies.some(({ forbidden }) => forbidden);
-    // Only a JSON value can cover an inherited secret.
     const needsReview = ({ key, value }: ImportedKey) =>
       mayBeRefused(policies, key, value) ||
-      (layerAround(key, name => this.#baseEntries.get(name)?.value) !== undefined && isContainer(value));
+      layerAround(key, name => this.#baseEntries.get(name)?.value) !== undefined;
     const isInLostLayer = ({ key }: ImportedKey) => withLostBase.some(({ prefix }) => key.startsWith(prefix));
     if (withLostBase.length > 0) for await (const _ of this.#planBatches(isInLostLayer));
     if (hasRules && (this.#baseEntries.size > 0 || (summary?.mayBeRefused(policies) ?? true)))
@@ -321,7 +357,7 @@ export class ImportPlanner {
     const target = { ...stored, policies, baseEntries: this.#baseEntries };
     const values = await withoutReencryptions(target, goal.values, identity);
     const mergedMods = parsedAgainst?.objectMods;
-    return review(target, {
+    return reviewWithSchemas(this.#context, target, {
       ...goal,
       kind: 'import',
       values,

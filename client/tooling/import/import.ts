@@ -17,7 +17,8 @@ import {
 import { backOff, type ClientContext } from '../../context/context.ts';
 import { hasCode, ignoring } from '../../errors.ts';
 import { batchesOf } from '../../keys/batches.ts';
-import { readEntries, readMembers, streamEntries } from '../read/stored-members.ts';
+import { readEntries } from '../../keys/scattered.ts';
+import { readMembers, streamEntries } from '../read/stored-members.ts';
 import {
   type ImportedKey,
   type ImportPlan,

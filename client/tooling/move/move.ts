@@ -7,7 +7,7 @@ import {
 } from '../../../config/document/outline.ts';
 import { parentsOf, rootKeyOf } from '../../../config/document/paths.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
-import type { Version, Write } from '../../../config/engine/plan.ts';
+import type { MoveGoal, Target, Version, Write } from '../../../config/engine/plan.ts';
 import { partitionPoint } from '../../../src/collections/partition-point.ts';
 import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { LIMITS } from '../../../src/wire/limits.ts';
@@ -15,19 +15,22 @@ import { endsWithName, excerpt, keyBytes } from '../../../src/wire/text.ts';
 import type { Client } from '../../client.ts';
 import { baseKeysIn, readChains } from '../../config/bases.ts';
 import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from '../../config/commit.ts';
+import { readBasesOf, Snapshot } from '../../config/environments.ts';
 import { withRestoredBases } from '../../config/layer-records.ts';
+import { readNeighbours } from '../../config/neighbours.ts';
 import type { Policy } from '../../config/policies.ts';
-import { type ReviewedPlan, type ReviewedWrite, review } from '../../config/review.ts';
+import { confirmedBy, type ReviewedWrite, review, reviewWithSchemas } from '../../config/review.ts';
 import { byKey, contextOfClient, loadWritePolicies } from '../../config/target.ts';
 import type { ClientContext } from '../../context/context.ts';
 import { WITH_OUTLINES } from '../../context/outlines.ts';
 import { ClientError, localError } from '../../errors.ts';
 import { batchesOf } from '../../keys/batches.ts';
 import { isSelected } from '../../keys/key-selection.ts';
+import { readEntries } from '../../keys/scattered.ts';
 import { readOuterOutlines, readSurroundings } from '../../keys/surroundings.ts';
 import type { TxnOp } from '../../options.ts';
 import type { Entry } from '../../results.ts';
-import { readEntries, streamEntries } from '../read/stored-members.ts';
+import { streamEntries } from '../read/stored-members.ts';
 
 /** The maximum number of attempts for a batch that conflicts with concurrent writes. */
 const MAX_ATTEMPTS = 100;
@@ -126,29 +129,43 @@ export class KeyMover {
     this.#policies = withRestoredBases(policies, new Set(baseKeys));
     const outer = around.flat();
     // A member whose name has a slash may arrive in an outline below the new name.
-    const arrivals = this.#plan([], byKey(outer)).writes.flatMap(({ key, before }) => (before ? [] : key));
+    const arrivals = this.#writesOf([], byKey(outer)).flatMap(({ key, before }) => (before ? [] : key));
     this.#surroundings = byKey([...outer, ...(await readEntries(context, arrivals))]);
-    this.#outerWrites = this.#plan([], this.#surroundings).writes;
+    this.#outerWrites = this.#writesOf([], this.#surroundings);
+    const { read } = new Snapshot(context);
+    const baseEntries = await readBasesOf(context, prefixOf(this.#to), new Map());
+    const reviewOf = async (
+      batch: readonly Entry[],
+      entries: Target['entries'],
+      neighbours: Target['entries'] = new Map(),
+    ) => {
+      const target = { base: this.#to, entries, neighbours, baseEntries, policies: this.#policies };
+      return (await reviewWithSchemas(context, target, this.#goalOf(batch))).findings;
+    };
     const findings: Finding[] = [];
     for await (const batch of this.#batchesOf(this.originals(), MAX_WRITES_PER_REVISION)) {
       const names = batch.map(({ key }) => this.#newKeyOf(key));
-      const above = names
-        .flatMap(directoriesOf)
-        .flatMap(directory => [rootKeyOf(directory), outlineKeyOf(directory)]);
+      const aroundOf = (keys: readonly string[]) => {
+        const above = keys
+          .flatMap(directoriesOf)
+          .flatMap(directory => [rootKeyOf(directory), outlineKeyOf(directory)]);
+        return new Map<string, Version>([...this.#surroundings, ...this.#destinationAt(above)]);
+      };
       const below = names.flatMap(name => this.#below.get(name) ?? []);
-      const entries = new Map<string, Version>([
-        ...this.#surroundings,
-        ...this.#destinationAt([...above, ...below, ...names]),
-      ]);
-      for (const finding of this.#plan(batch, entries).findings) findings.push(finding);
+      const entries = new Map([...aroundOf(names), ...this.#destinationAt([...below, ...names])]);
+      const neighbours = await readNeighbours(context, { entries, policies }, names, () => false, read);
+      findings.push(...(await reviewOf(batch, entries, neighbours)));
       // The size of a batch says nothing about the values that it replaces, so those are read one after the other.
       const originals = new Map(batch.map(entry => [this.#newKeyOf(entry.key), entry]));
       for await (const replaced of streamEntries(
         context,
-        names.filter(name => this.#destination.has(name)),
+        names.filter(name => this.#destination.get(name) === UNREAD),
       )) {
-        const planned = this.#plan([originals.get(replaced.key) as Entry], byKey([replaced]));
-        findings.push(...planned.findings.filter(({ code }) => code === 'secret-lost'));
+        // A moved outline has the type of the new value.
+        const moved = [...directoriesOf(replaced.key).map(outlineKeyOf), replaced.key].flatMap(
+          key => originals.get(key) ?? [],
+        );
+        findings.push(...(await reviewOf(moved, aroundOf([replaced.key]).set(replaced.key, replaced))));
       }
     }
     return findings;
@@ -174,22 +191,20 @@ export class KeyMover {
       yield* this.#moveBatch(batch, options);
   }
 
-  #plan(
-    batch: readonly Entry[],
-    entries: ReadonlyMap<string, Version>,
-    policies = this.#policies,
-  ): ReviewedPlan {
-    return review(
-      { base: this.#to, entries, policies },
-      {
-        kind: 'move',
-        from: this.#from,
-        selects: key => this.#selects(key),
-        moved: byKey(batch),
-        overwrites: this.#overwrites,
-        bases: this.#bases,
-      },
-    );
+  #goalOf(batch: readonly Entry[]): MoveGoal {
+    return {
+      kind: 'move',
+      from: this.#from,
+      selects: key => this.#selects(key),
+      moved: byKey(batch),
+      overwrites: this.#overwrites,
+      bases: this.#bases,
+    };
+  }
+
+  /** Only `review` has read what the rules need, and it has refused any slip before the first batch. */
+  #writesOf(batch: readonly Entry[], entries: Target['entries']): readonly ReviewedWrite[] {
+    return review({ base: this.#to, entries, policies: [] }, this.#goalOf(batch), confirmedBy(true)).writes;
   }
 
   async #copyBases(keys: readonly string[]): Promise<Map<string, string | undefined>> {
@@ -214,7 +229,7 @@ export class KeyMover {
 
   /** The writes depend only on the outlines that moved ones are merged into. */
   #writesFor(batch: readonly Entry[]): readonly ReviewedWrite[] {
-    return this.#plan(batch, this.#destinationAt(batch.map(({ key }) => this.#newKeyOf(key))), []).writes;
+    return this.#writesOf(batch, this.#destinationAt(batch.map(({ key }) => this.#newKeyOf(key))));
   }
 
   #destinationAt(keys: readonly string[]): Map<string, Version> {

@@ -4,7 +4,7 @@ import type { Finding } from '../../../config/engine/findings.ts';
 import { findPatternProblems, PATTERN_SETTINGS } from '../../../config/engine/plan.ts';
 import type { Client } from '../../client.ts';
 import type { Policy, PolicyChange } from '../../config/policies.ts';
-import { judge } from '../../config/review.ts';
+import { type Confirmation, judge } from '../../config/review.ts';
 import { contextOfClient, loadPolicies } from '../../config/target.ts';
 import { hasCode } from '../../errors.ts';
 import { readSurroundings } from '../../keys/surroundings.ts';
@@ -15,10 +15,7 @@ export async function reviewPatterns(
   client: Client,
   prefix: string,
   change: PolicyChange,
-  {
-    kind,
-    isConfirmed,
-  }: { readonly kind: 'policy' | 'edit-policy'; readonly isConfirmed?: boolean | undefined },
+  confirmation: Confirmation,
 ): Promise<Finding[]> {
   if (!PATTERN_SETTINGS.some(setting => change[setting])) return [];
   const policies = await loadPolicies(contextOfClient(client));
@@ -31,7 +28,7 @@ export async function reviewPatterns(
   if (PATTERN_SETTINGS.every(setting => String(old[setting] ?? '') === String(next[setting] ?? '')))
     return [];
   const others = policies.filter(policy => policy !== stored);
-  return judge(kind, await findPatternProblems(others, [old, next], entriesOf(client, prefix)), isConfirmed);
+  return judge(await findPatternProblems(others, [old, next], entriesOf(client, prefix)), confirmation);
 }
 
 /** A JSON object in `/app`, or further up, can have members under `/app/`. */

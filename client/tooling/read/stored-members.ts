@@ -9,15 +9,12 @@ import { keyBytes } from '../../../src/wire/text.ts';
 import type { ClientContext } from '../../context/context.ts';
 import { hasCode, ignoreUnsupported, ignoring } from '../../errors.ts';
 import { rangeOfPrefix } from '../../keys/key-selection.ts';
-import { readTogether } from '../../keys/surroundings.ts';
+import { readEntries } from '../../keys/scattered.ts';
 import type { Entry } from '../../results.ts';
 
 /** Both sides are compared in memory. More than this is bulk data, which is imported batch by batch. */
 export const MAX_COMPARED_CHARS = 16 * 1_048_576;
 const OVERHEAD_CHARS_PER_KEY = 256;
-/** A `txn` is cheaper for more keys. But the client treats it as a write: it may wait for a session, or not be retried. */
-const MAX_SINGLE_READS = 32;
-const REJECTIONS = ['DENIED', 'BAD_REQUEST', 'TOO_LARGE', 'UNKNOWN_OP', 'WRONG_STAGE'] as const;
 
 export interface StoredMembers {
   /** The revision at which reading began. */
@@ -165,31 +162,4 @@ async function readPage(
     : keys.length;
   const wanted = new Set(keys.slice(0, end));
   return { entries: page.entries.filter(({ key }) => wanted.has(key)), unread: keys.slice(end) };
-}
-
-export function readEntries(context: ClientContext, keys: readonly string[]): Promise<Entry[]> {
-  return readTogether(keys, key => getEntry(context, key));
-}
-
-/** Reads keys that may lie far apart. Leaves out those that are invalid, or that the user may not read. */
-export async function readScattered(context: ClientContext, keys: readonly string[]): Promise<Entry[]> {
-  const getEach = (names: readonly string[]) =>
-    readTogether(names, key => getEntry(context, key).catch(ignoring(...REJECTIONS)));
-  if (keys.length <= MAX_SINGLE_READS) return getEach(keys);
-  const entries: Entry[] = [];
-  for (let start = 0; start < keys.length; start += LIMITS.operations) {
-    const names = keys.slice(start, start + LIMITS.operations);
-    const then = names.map(key => ({ op: 'get', key }) as const);
-    const reply = await context
-      .request('txn', { then })
-      .catch(ignoring(...REJECTIONS, 'LEADER_LOST', 'LIMIT_REACHED'));
-    const found =
-      reply && names.map((key, index) => ({ ...(reply.results[index] as unknown as Entry), key }));
-    entries.push(...(found?.filter(({ value }) => value !== null) ?? (await getEach(names))));
-  }
-  return entries;
-}
-
-async function getEntry(context: ClientContext, key: string): Promise<Entry> {
-  return { ...(await context.request('get', { key })), key };
 }

@@ -1,29 +1,31 @@
 /* Loads the target of a `set`, a `remove` or a `txn`, and reviews it. What the user may not read is not checked. */
 
-import { chainOf, isBaseKey, layerOfBaseKey } from '../../../config/document/base.ts';
+import { baseKeyOf, chainOf, isBaseKey, layerOfBaseKey } from '../../../config/document/base.ts';
+import { directoriesOf } from '../../../config/document/outline.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
-import { type KeysGoal, keysAround, plan, type Target, type Version } from '../../../config/engine/plan.ts';
+import { type KeysGoal, keysAround, type Target, type Version } from '../../../config/engine/plan.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { isInRange } from '../../../src/wire/key-ranges.ts';
 import type { ListedPolicy, Violation } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
 import { type ChangedEnvironment, readBaseEntries } from '../../config/environments.ts';
 import { mayBeLayer, withRecords } from '../../config/layer-records.ts';
-import { judge, review } from '../../config/review.ts';
+import { readNeighbours } from '../../config/neighbours.ts';
+import { type Confirmation, judge, reviewWithSchemas } from '../../config/review.ts';
 import { contextOfClient } from '../../config/target.ts';
 import { type Fields, objectsIn } from '../../connection/call.ts';
 import { distinctPolicies } from '../../encryption/policy-loader.ts';
 import { type ValueField, valueFieldsOf } from '../../encryption/value-fields.ts';
 import { ignoring } from '../../errors.ts';
 import { commonPrefixOf } from '../../keys/prefixes.ts';
+import { readScattered } from '../../keys/scattered.ts';
 import { textsOf } from '../../keys/surroundings.ts';
-import { readScattered } from '../read/stored-members.ts';
 import { policiesAround } from '../secrets/secret-keys.ts';
 import { AffectedEnvironments, findOverrides } from './affected-environments.ts';
 
 export interface KeyReview {
-  readonly kind: KeysGoal['kind'];
-  readonly isConfirmed?: boolean | undefined;
+  /** Default: the writer has no flag that confirms a slip. */
+  readonly confirmation?: Confirmation;
   /** The stored value of the one written key, as an editor has shown it. */
   readonly plain?: string;
 }
@@ -34,19 +36,12 @@ export interface BranchFindings {
   readonly failed: readonly Finding[];
 }
 
-/** The checks that need a schema. Loading one is slow, so they are called only where they can decide something. */
-export interface SchemaChecks {
-  /** Those of these keys that get their type from a schema. */
-  findTyped(keys: readonly string[]): Promise<string[]>;
-  findViolations(environments: readonly ChangedEnvironment[]): Promise<Violation[]>;
-}
-
 /** Rejects if a rule forbids either branch. The request may be malformed, which the node will report. */
 export async function reviewRequest(
   client: Client,
   request: Fields,
-  { kind, isConfirmed, plain }: KeyReview,
-  schemas: SchemaChecks,
+  { confirmation, plain }: KeyReview,
+  findViolations: (environments: readonly ChangedEnvironment[]) => Promise<Violation[]>,
 ): Promise<BranchFindings> {
   const written = valueFieldsOf(request.op, request).filter(({ isCondition }) => !isCondition);
   const [succeeded = [], failed = []] = [request.op === 'txn' ? request.then : request, request.else].map(
@@ -58,31 +53,29 @@ export async function reviewRequest(
   const { entries, ...target } = await loadTarget(client, written, removed, affected);
   const edited = entries.get(request.key as string);
   if (edited !== undefined && plain !== undefined) entries.set(request.key as string, { ...edited, plain });
-  // `set KEY ""` is a way to delete a secret. An emptied editor, or an unset variable in a txn, may be an accident.
-  const namedRemovals = new Set(kind === 'set' && request.value === '' ? [request.key as string] : []);
 
   async function reviewOutcome(steps: readonly Fields[]): Promise<Finding[]> {
-    const goal = { ...goalOf(kind, steps), namedRemovals };
-    const doubts = target.policies.some(({ hasSchema, schema }) => hasSchema ?? schema)
-      ? plan({ ...target, entries }, goal).findings
-      : [];
-    const retyped = doubts.flatMap(({ code, keys }) => (code === 'retyped' ? keys : []));
-    const typedBySchema = new Set(retyped.length === 0 ? [] : await schemas.findTyped(retyped));
-    const { findings } = review({ ...target, entries }, { ...goal, typedBySchema }, isConfirmed);
+    const goal = goalOf(steps);
+    const { findings } = await reviewWithSchemas(
+      contextOfClient(client),
+      { ...target, entries },
+      goal,
+      confirmation,
+    );
 
     // A key with a lease cannot satisfy a schema, since it will expire.
     const leased = new Set(steps.flatMap(({ key, ttl, lease }) => ((ttl ?? lease) === undefined ? [] : key)));
     const writes = new Map([...goal.values].map(([key, { value }]) => [key, leased.has(key) ? null : value]));
     const environments = await affected.after(writes, goal.removes);
-    const isChecked = !isConfirmed && environments.some(({ schema }) => schema !== undefined);
-    const violations = isChecked ? await schemas.findViolations(environments) : [];
+    const isChecked = !confirmation?.isGiven && environments.some(({ schema }) => schema !== undefined);
+    const violations = isChecked ? await findViolations(environments) : [];
     const effects: Finding[] = [
       ...violations.map(
         ({ key, reason, rule }) => ({ code: 'breaks-schema', keys: [key], reason, rule }) as const,
       ),
       ...findOverrides(environments, writes),
     ];
-    return [...findings, ...judge(kind, effects, isConfirmed)];
+    return [...findings, ...judge(effects, confirmation)];
   }
 
   async function reviewBranch(outcomes: readonly Fields[][]): Promise<Finding[]> {
@@ -112,21 +105,17 @@ async function loadTarget(
   const keys = written.map(({ key }) => key);
   const names = [...keys, ...removed];
   const entries = new Map<string, Version>();
-  const asked = new Set<string>();
-  /** Resolves with false once all keys around the written ones are known. */
-  async function readAround(): Promise<boolean> {
-    const unread = [...keysAround(keys, entries).difference(asked)];
-    for (const key of unread) asked.add(key);
-    for (const { key, value } of await readScattered(context, unread)) entries.set(key, { value });
-    return unread.length > 0;
-  }
-  const readRest = async () => {
-    while (await readAround());
-  };
-  const [own = []] = await Promise.all([
-    policiesAround(client, names).catch(ignoring('DENIED')),
-    readAround(),
+  // A key that is only removed matters if the same request adds another.
+  const around = new Set([
+    ...keys.flatMap(keysAround),
+    ...(keys.length > 0 ? removed : []),
+    ...removed.flatMap(directoriesOf).map(baseKeyOf),
   ]);
+  const [own = [], found] = await Promise.all([
+    policiesAround(client, names).catch(ignoring('DENIED')),
+    readScattered(context, [...around]),
+  ]);
+  for (const { key, value } of found) entries.set(key, { value });
   const baseKeys = textsOf(
     [...entries].flatMap(([key, { value }]) => (isBaseKey(key) ? { key, value } : [])),
   );
@@ -141,7 +130,7 @@ async function loadTarget(
     const all = await policiesAround(client, ['']);
     if (baseKeys.size === 0 && !all.some(({ partial }) => partial)) return all;
     const isLayer = baseKeys.size > 0 || layers.some(({ partial }) => partial);
-    if (!isLayer && (await recording).every(({ isUnrecorded }) => isUnrecorded)) return [];
+    if (!isLayer && (await recording).every(({ isApplied }) => isApplied === false)) return [];
     const known = [...baseKeys.keys()].flatMap(key =>
       chainOf(layerOfBaseKey(key) as string, name => baseKeys.get(name)),
     );
@@ -150,13 +139,21 @@ async function loadTarget(
     return all;
   }
 
-  const [all, recorded, baseEntries] = await Promise.all([
+  const [all, recorded, baseEntries, neighbours] = await Promise.all([
     findAffected(),
     recording,
     readBaseEntries(baseKeys, affected.snapshot.read),
-    readRest(),
+    recording.then(policies =>
+      readNeighbours(context, { entries, policies }, keys, key => around.has(key), affected.snapshot.read),
+    ),
   ]);
-  return { base: '', entries, baseEntries, policies: distinctPolicies([...all, ...own, ...recorded]) };
+  return {
+    base: '',
+    entries,
+    neighbours,
+    baseEntries,
+    policies: distinctPolicies([...all, ...own, ...recorded]),
+  };
 }
 
 /** What the keys that a step removes begin with. */
@@ -178,7 +175,7 @@ function outcomesOf(steps: unknown): Fields[][] {
   return open.length > 0 ? open : [certain.flat()];
 }
 
-function goalOf(kind: KeysGoal['kind'], steps: readonly Fields[]): KeysGoal {
+function goalOf(steps: readonly Fields[]): KeysGoal {
   const values = new Map<string, Version>();
   const removals: ((key: string) => boolean)[] = [];
   for (const step of steps) {
@@ -189,7 +186,7 @@ function goalOf(kind: KeysGoal['kind'], steps: readonly Fields[]): KeysGoal {
     removals.push(removes);
     for (const key of values.keys()) if (removes(key)) values.delete(key);
   }
-  return { kind, values, removes: key => removals.some(removes => removes(key)) };
+  return { kind: 'set', values, removes: key => removals.some(removes => removes(key)) };
 }
 
 function removalOf({ key: start, to, prefix }: Fields): (key: string) => boolean {

@@ -4,27 +4,27 @@
  */
 
 import { baseKeyOf, isBaseKey } from '../../document/base.ts';
-import { kindOfChange } from '../findings/verdicts.ts';
-import type { Change } from './change.ts';
+import { type Change, traitsOf } from './change.ts';
 import type { ValuesGoal } from './goals.ts';
 import type { PlanFinding } from './warnings.ts';
 
 /** `apply` decides a base. A rollback or the import of an export restores one. Nothing else writes or removes one. */
 export function withPermittedBases(goal: ValuesGoal): ValuesGoal {
-  const kind = kindOfChange(goal);
-  if (kind === 'apply') return goal;
-  const restores = kind === 'rollback' || kind === 'export';
+  if (goal.kind === 'apply') return goal;
   return {
     ...goal,
-    values: restores ? goal.values : withoutBases(goal.values),
+    values: traitsOf(goal).restores ? goal.values : withoutBases(goal.values),
     removes: key => !isBaseKey(key) && goal.removes?.(key) === true,
   };
 }
 
 /** A directory from `export --to` has the key as a file, so its import looks like a whole copy. */
-export function* skippedBases({ goal, stored }: Change): Iterable<PlanFinding> {
-  for (const [key, { value }] of 'values' in goal ? goal.values : [])
-    if (isBaseKey(key) && value !== stored.get(key)?.value) yield { code: 'base-skipped', keys: [key] };
+export function* skippedBases({ goal, stored, draft }: Change): Iterable<PlanFinding> {
+  for (const [key, { value, key: source }] of 'values' in goal ? goal.values : []) {
+    // The source of a promotion has a base of its own.
+    if (!isBaseKey(key) || source !== undefined || value === stored.get(key)?.value) continue;
+    if (!draft.writes.some(write => write.key === key)) yield { code: 'base-skipped', keys: [key] };
+  }
 }
 
 /** Once such a layer has a key again, a reader would start with that layer alone. */

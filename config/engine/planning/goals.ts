@@ -11,6 +11,8 @@ import type { HiddenKey, PlanFinding } from './warnings.ts';
 export interface PlanPolicy extends EncryptionPolicy {
   readonly sensitive?: readonly string[] | undefined;
   readonly partial?: boolean | undefined;
+  /** Whether `apply` has written this prefix. Undefined if that is not known. */
+  readonly isApplied?: boolean | undefined;
   /** The patterns that a manifest encrypts in a layer without recipients. No secret can be stored there. */
   readonly forbidden?: readonly string[] | undefined;
   /** Set if `apply` has given the layer a base, whose key is gone, as after `remove --prefix`. */
@@ -33,6 +35,8 @@ export interface Target {
   readonly base: string;
   /** By key: the affected keys, and the values and outlines of the directories around them. */
   readonly entries: ReadonlyMap<string, Version>;
+  /** By key: further stored keys that a new key may conflict with. The plan neither changes nor guards them. */
+  readonly neighbours?: ReadonlyMap<string, Version>;
   readonly policies: readonly PlanPolicy[];
   /** By key: the keys that name the bases of the affected layers, and all keys of those bases. */
   readonly baseEntries?: ReadonlyMap<string, Version>;
@@ -80,10 +84,8 @@ export interface EditGoal extends NewValues {
 }
 
 /** Stores values that a user has given for their keys: with `set` or `txn`, or in an editor or the console. */
-export interface KeysGoal extends Pick<NewValues, 'values' | 'removes'>, Pick<CopyGoal, 'namedRemovals'> {
-  readonly kind: 'set' | 'edit-key';
-  /** The keys whose types a schema decides. */
-  readonly typedBySchema?: ReadonlySet<string>;
+export interface KeysGoal extends Pick<NewValues, 'values' | 'removes'> {
+  readonly kind: 'set';
 }
 
 /** Stores a file that holds its secrets as ciphertext, so whatever happens to them is intended. */

@@ -62,11 +62,11 @@ export async function findPatternProblems(
   const missedPins: (PlanFinding & { readonly pattern: string })[] = [];
   for await (const { key, value } of entries) {
     const secrets = unprotectedSecrets(value, { key, policies: before }, { key, policies: after });
-    if (secrets.length > 0) findings.push({ code: 'secret-unprotected', keys: secrets, by: 'patterns' });
+    if (secrets.length > 0) findings.push({ code: 'pattern-dropped', keys: secrets });
     const leaves = leavesOf(key, value, leaf => leaf.key.startsWith(prefix));
     for (const leaf of leaves.filter(looksSecret))
       for (const pattern of nearMissesOf(after, leaf.key).filter(missed => secretPatterns.includes(missed)))
-        findings.push({ code: 'pattern-misses', keys: [leaf.key], pattern });
+        findings.push({ code: 'new-pattern-misses', keys: [leaf.key], pattern });
     const members = [...membersOf(key, value).keys()].filter(member => member.startsWith(prefix));
     const unpinned = members.filter(member => !isPinned(after, member));
     const lost = unpinned.filter(member => isPinned(before, member));
@@ -75,7 +75,7 @@ export async function findPatternProblems(
     unmatched = new PathPatterns(unmatched).unmatchedIn(paths.map(path => [path, null]));
     for (const pattern of pins.filter(pin => unmatched.includes(pin)))
       for (const member of unpinned.filter(name => missesNarrowly(pattern, name.slice(prefix.length))))
-        missedPins.push({ code: 'pattern-misses', keys: [member], pattern });
+        missedPins.push({ code: 'new-pattern-misses', keys: [member], pattern });
   }
   return [
     ...findings,

@@ -3,7 +3,7 @@
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { excerpt } from '../../../src/wire/text.ts';
 import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
-import { SECRET_DESCRIBERS, type SecretFinding } from '../secrets/warnings.ts';
+import { listSecrets, SECRET_DESCRIBERS, type SecretFinding } from '../secrets/warnings.ts';
 
 /** A key that readers do not see after a change. */
 export interface HiddenKey {
@@ -23,14 +23,18 @@ type Facts =
   | { readonly code: 'pin-missing' }
   /** `keys` become numbers that JSON spells differently, such as an unquoted `+4930123`. */
   | { readonly code: 'respelled-number' }
-  // single-keys.ts explains these codes.
-  | { readonly code: 'retyped'; readonly was: keyof typeof TYPE_ADVICE }
+  // shape-rules.ts explains these codes.
+  | { readonly code: 'retyped'; readonly was: keyof typeof TYPES }
+  | { readonly code: 'unlike-before'; readonly was: keyof typeof TYPES }
+  | { readonly code: 'split-name'; readonly sibling: string }
   | { readonly code: 'hides-section' }
   | { readonly code: 'below-value'; readonly hiddenBy: string }
   | { readonly code: 'below-inherited'; readonly source: string }
   | { readonly code: 'new-spelling'; readonly original: string }
   // pattern-rules.ts explains these codes. The `keys` of the last are patterns.
   | { readonly code: 'pattern-misses'; readonly pattern: string; readonly pinnedIn?: string }
+  | { readonly code: 'new-pattern-misses'; readonly pattern: string }
+  | { readonly code: 'pattern-dropped' }
   | { readonly code: 'pin-lost' }
   | { readonly code: 'pattern-unmatched' }
   /** After a rollback, the members `keys` would not be what they were, since other layers have changed too. */
@@ -61,10 +65,11 @@ type Facts =
 export type PlanFinding = (Facts & { readonly keys: readonly string[] }) | SecretFinding;
 
 const MAX_HIDING_KEYS = 5;
-const TYPE_ADVICE = {
-  boolean: 'a boolean, and this value would make it a string; write true or false',
-  number: 'a number, and this value would make it a string; write a number such as 30',
-  array: 'a list, and this value would make it a string; write JSON such as ["a","b"]',
+const TYPES = {
+  boolean: { name: 'a boolean', advice: 'write true or false' },
+  number: { name: 'a number', advice: 'write a number such as 30' },
+  array: { name: 'a list', advice: 'write JSON such as ["a","b"]' },
+  object: { name: 'an object', advice: 'write JSON such as {"a":1}' },
 };
 
 /** One finding for each of the first keys that hide others. */
@@ -94,7 +99,12 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
     `the target lacks ${listKeys(keys)}, which its policy pins; give it a value of its own with raftline set`,
   'respelled-number': ({ keys }) =>
     `the unquoted number in ${listKeys(keys)} keeps its spelling in env and get, but not in JSON or properties, where +49 becomes 49 and 0x1F becomes 31; quote the value to keep its text, or write a plain decimal number`,
-  retyped: ({ keys, was }) => `${listKeys(keys)} is ${TYPE_ADVICE[was]}`,
+  retyped: ({ keys, was }) =>
+    `${listKeys(keys)} is ${TYPES[was].name}, and the new value is not; ${TYPES[was].advice}`,
+  'unlike-before': ({ keys, was }) =>
+    `${listKeys(keys)} looked like ${TYPES[was].name}, and the new value does not; if that is a slip, ${TYPES[was].advice}`,
+  'split-name': ({ keys, sibling }) =>
+    `readers would take ${listKeys(keys)} for a member of a new section, and not for one name like ${quoteKey(sibling)}; add it with raftline edit PREFIX --format yaml`,
   'hides-section': ({ keys }) =>
     `${listKeys(keys)} is a section, whose members this value would hide; set one of them, or replace the section with raftline edit PREFIX --format yaml`,
   'below-value': ({ keys, hiddenBy }) =>
@@ -109,6 +119,10 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
       ? `the pattern ${miss}; spell the pattern like the key`
       : `the pin ${miss}; spell it like the key with raftline policy set ${quoteForShell(pinnedIn)} --pinned`;
   },
+  'new-pattern-misses': ({ keys, pattern }) =>
+    `the pattern ${quoteKey(pattern)} misses ${listKeys(keys)} only by case or by a dot; spell the pattern like the key`,
+  'pattern-dropped': ({ keys }) =>
+    `the new list replaces the old one, and would end the masking or the encryption of the ${listSecrets(keys)}; repeat the patterns that stay`,
   'pin-lost': ({ keys }) =>
     `the new list replaces the old one, and would no longer pin ${listKeys(keys)}; repeat the patterns that stay`,
   'pattern-unmatched': ({ keys }) => `no stored key matches ${listKeys(keys)} yet`,

@@ -3,7 +3,7 @@ import type { ValuePart } from '../../document/encrypted.ts';
 import type { Change } from '../planning/change.ts';
 import type { Version } from '../planning/goals.ts';
 import { isBlankText, type Leaf, looksSecret, markedLeavesOf } from '../secrets.ts';
-import { LIKE_JSON, placeOf } from './replacements.ts';
+import { isInvalidJson, LIKE_JSON, placeOf } from './replacements.ts';
 import type { SecretFinding } from './warnings.ts';
 
 /** A shorter secret may be part of another value by chance. */
@@ -41,7 +41,9 @@ export function* exposedSecrets(change: Change): Iterable<SecretFinding> {
       const isRenaming = (copy: Leaf) =>
         !oldItems.has(itemIdOf(copy)) && !mayBeChance(secret, copy.text, isPlain(before.get(copy.key)));
       const renamed = hasLeft(secret) && !movedTexts.has(text) ? copies.find(isRenaming) : undefined;
-      if (renamed !== undefined) yield { code: 'secret-exposed', keys: [secret.key], into: renamed.key };
+      if (renamed !== undefined && secret.key.startsWith(`${renamed.key}/`) && isInvalidJson(renamed.text))
+        yield { code: 'secret-in-invalid-json', keys: [renamed.key] };
+      else if (renamed !== undefined) yield { code: 'secret-exposed', keys: [secret.key], into: renamed.key };
       else if (hasLeft(secret) || text.length >= MIN_SEARCHED_CHARS) copied.push(secret.key);
     }
     yield { code: 'secret-copied', keys: copied, into: copies.map(({ key }) => key) };

@@ -272,7 +272,7 @@ export class SecretKeeper {
   #drop(leaves: readonly ValuePart[], hasNewItem: boolean): void {
     this.#report('secret-unmatched', leaves);
     const marked = leaves.filter(({ key }) => hasNewItem && isSensitive(this.#target.policies, key));
-    this.#report('secret-orphaned', marked);
+    if (!this.#goal.isExport) this.#report('secret-orphaned', marked);
   }
 
   #lacksSecret({ leaves }: ListItem): boolean {

@@ -1,19 +1,20 @@
 /* A secret is replaced only by a secret. These rules count secrets and ignore their positions, since list items move. */
 
+import { closestMatch } from '../../../src/text/suggestions.ts';
 import { isCiphertext, type ValuePart } from '../../document/encrypted.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { isSensitive, KEPT_VALUE } from '../../document/sensitive.ts';
 import type { Change } from '../planning/change.ts';
-import type { PlanPolicy } from '../planning/goals.ts';
+import type { PlanPolicy, Write } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
 import {
-  isBlankText,
   isContainer,
   isGarbled,
   isSecret,
   isStandIn,
   type Leaf,
   leavesOf,
+  looksSecret,
   markedLeavesOf,
   mayBeGarbled,
   mayHoldCiphertext,
@@ -24,34 +25,51 @@ import type { SecretFinding } from './warnings.ts';
 export const LIKE_JSON = /^\s*[[{]|"\s*:/;
 
 /** A blank or a reference takes the place of a secret. */
-export function* blankedSecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
+export function* blankedSecrets({ goal, traits, policies, writes }: Change): Iterable<SecretFinding> {
+  const holders = writes.filter(write => realSecretsOf(policies, write.key, oldTextOf(write)).length > 0);
+  if (holders.length === 0) return;
   // In a document, a null has no key.
-  const texts = [...('values' in goal ? goal.values : [])].map(
-    ([key, { value }]) => [key, value ?? ''] as const,
-  );
-  const nulls = nullsOf(new OutlineIndex(texts));
-  for (const { key, before, after } of writes) {
-    const [old, text] = [before?.plain ?? before?.value ?? '', nulls.has(key) ? 'null' : after?.value];
-    if (typeof text !== 'string' || ('namedRemovals' in goal && goal.namedRemovals?.has(key))) continue;
-    const secrets = realSecretsOf(policies, key, old);
-    if (realSecretsOf(policies, key, text).length >= secrets.length) continue;
+  const given = 'values' in goal ? goal.values : [];
+  const nulls = nullsOf(new OutlineIndex([...given].map(([key, { value }]) => [key, value ?? ''])));
+  const isMeant = (text: string) => traits.hasAllSecrets && (text === 'null' || isCiphertext(text));
+  const isSlip = ({ text }: ValuePart) => isStandIn(text) && !isMeant(text);
+  // The items of a list in properties are separate keys, and a secret may move from one to another.
+  const byPlace = Map.groupBy(writes, placeOf);
+  for (const group of [...new Set(holders.map(placeOf))].map(place => byPlace.get(place) ?? [])) {
+    const old = group.flatMap(write => (write.before ? { key: write.key, text: oldTextOf(write) } : []));
+    const next = group.flatMap(({ key, after }) => {
+      const text = nulls.has(key) ? 'null' : after?.value;
+      return typeof text === 'string' ? { key, text } : [];
+    });
+    const secretsIn = (values: readonly ValuePart[]) =>
+      values.flatMap(({ key, text }) => realSecretsOf(policies, key, text));
+    const secrets = secretsIn(old);
+    if (secretsIn(next).length >= secrets.length) continue;
     const places = new Set(secrets.map(placeOf));
-    const standInsOf = (value: string) =>
-      leavesOf(key, value, leaf => isStandIn(leaf.text) && places.has(placeOf(leaf))).map(leaf => leaf.key);
     // `{}` or `[]` in place of JSON only removes its members.
-    if (isStandIn(text) && !(isContainer(old) && isContainer(text)))
-      yield { code: 'secret-blanked', keys: [key] };
-    else if (standInsOf(text).length > standInsOf(old).length)
-      yield { code: 'secret-blanked', keys: standInsOf(text) };
+    const wasJson = old.some(({ text }) => isContainer(text));
+    const slipsIn = (values: readonly ValuePart[]) =>
+      values.flatMap(value =>
+        isSlip(value) && !(wasJson && isContainer(value.text))
+          ? value
+          : leavesOf(value.key, value.text, leaf => isSlip(leaf) && places.has(placeOf(leaf))),
+      );
+    const slips = slipsIn(next);
+    if (slips.length > slipsIn(old).length)
+      yield { code: 'secret-blanked', keys: slips.map(({ key }) => key) };
   }
 }
 
+function oldTextOf({ before }: Write): string {
+  return before?.plain ?? before?.value ?? '';
+}
+
 /** A secret gets a text that is like the mask, or damaged ciphertext. In an editor, a mask may also have been moved. */
-export function* garbledSecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
+export function* garbledSecrets({ traits, policies, writes }: Change): Iterable<SecretFinding> {
   for (const { key, before, after } of writes.filter(write => mayBeGarbled(write.after?.value ?? ''))) {
     const hasSecret =
       mayHoldCiphertext(before?.value) || isSensitive(policies, key, before?.value, after?.value);
-    if (!hasSecret && goal.kind !== 'edit') continue;
+    if (!hasSecret && !traits.startsFromStored) continue;
     const garbledIn = (value?: string | null) =>
       leavesOf(key, value, ({ text }) => (hasSecret ? isGarbled(text) : text.includes(KEPT_VALUE)));
     const garbled = garbledIn(after?.value);
@@ -61,39 +79,56 @@ export function* garbledSecrets({ goal, policies, writes }: Change): Iterable<Se
 }
 
 /**
- * A JSON value loses a secret and gains a plain member, as with a misspelt name or a bare password. Encryption and masks
- * are counted apart, since a member that is only masked is stored as plain text.
+ * A change loses a secret and gains plain text, which may be that secret: in the same key, as with a bare password or invalid
+ * JSON, in the place of its section, or under a similar name. Encryption and masks are counted apart, since a member that is
+ * only masked is stored as plain text.
  */
 export function* unwrappedSecrets({ policies, writes }: Change): Iterable<SecretFinding> {
+  const holders = writes.filter(write => realSecretsOf(policies, write.key, oldTextOf(write)).length > 0);
   const protections = [
     (leaf: Leaf) => leaf.isEncrypted || isCiphertext(leaf.text),
     (leaf: Leaf) => isSecret(policies, leaf),
   ];
-  for (const { key, before, after } of writes) {
-    const stored = before?.plain ?? before?.value ?? '';
-    if (!isContainer(stored) || realSecretsOf(policies, key, stored).length === 0) continue;
-    const [old, next] = [
-      [...markedLeavesOf(policies, key, stored)],
-      [...markedLeavesOf(policies, key, after?.value)],
+  for (const isProtected of holders.length === 0 ? [] : protections) {
+    const secretsIn = (key: string, text: string | null | undefined) => [
+      ...markedLeavesOf(policies, key, text).filter(leaf => isProtected(leaf) && !isStandIn(leaf.text)),
     ];
-    const places = new Set(old.map(placeOf));
-    const gained = next.filter(leaf => !places.has(placeOf(leaf)) && !isBlankText(leaf.text));
-    const isUnwrapped = protections.some(isProtected => {
-      const countOf = (leaves: Leaf[]) =>
-        leaves.filter(leaf => isProtected(leaf) && !isStandIn(leaf.text)).length;
-      return countOf(next) < countOf(old) && !gained.every(isProtected);
+    const lost = holders.flatMap(write => {
+      const secrets = secretsIn(write.key, oldTextOf(write));
+      return secretsIn(write.key, write.after?.value).length < secrets.length ? secrets : [];
     });
-    if (isUnwrapped) yield { code: 'secret-unwrapped', keys: [key] };
+    for (const write of lost.length === 0 ? [] : writes) {
+      const { key, before, after } = write;
+      const places = new Set(before === undefined ? [] : leavesOf(key, oldTextOf(write)).map(placeOf));
+      for (const leaf of markedLeavesOf(policies, key, after?.value)) {
+        if (isProtected(leaf) || isStandIn(leaf.text) || places.has(placeOf(leaf))) continue;
+        const secret = lost.find(other => mayReappearAs(other, key, leaf));
+        if (secret === undefined) continue;
+        if (isInvalidJson(after?.value ?? '')) yield { code: 'secret-in-invalid-json', keys: [key] };
+        else yield { code: 'secret-unwrapped', keys: [leaf.key], secret: secret.key };
+        return;
+      }
+    }
   }
 }
 
 /** Patterns find no members in invalid JSON, so a stray comma would leave all of them plain. */
-export function* secretsInInvalidJson(change: Change): Iterable<SecretFinding> {
-  const writes = change.writes.filter(
-    ({ after }) => LIKE_JSON.test(after?.value ?? '') && !isContainer(after?.value ?? ''),
-  );
-  for (const { keys } of unwrappedSecrets({ ...change, writes }))
-    yield { code: 'secret-in-invalid-json', keys };
+export function isInvalidJson(text: string): boolean {
+  return LIKE_JSON.test(text) && !isContainer(text);
+}
+
+/** Whether a new plain leaf of a key may be a lost secret. */
+function mayReappearAs(secret: ValuePart, key: string, leaf: ValuePart): boolean {
+  // A section that is switched off, as with `mail: false`, gains no text.
+  if (leaf.span === undefined && /^(?:true|false)$/.test(leaf.text)) return false;
+  if (secret.key.startsWith(`${key}/`)) return true;
+  const [old, next] = [secret, leaf].map(({ key }) => key.slice(0, key.lastIndexOf('/') + 1)) as [
+    string,
+    string,
+  ];
+  // A pattern such as `db/*` covers a host too, which is no reason to suspect each new `host` elsewhere.
+  if (old !== next && !looksSecret({ key: secret.key, text: 'text' })) return false;
+  return closestMatch(secret.key.slice(old.length), [leaf.key.slice(next.length)]) !== undefined;
 }
 
 export function realSecretsOf(policies: readonly PlanPolicy[], key: string, value: string): ValuePart[] {
@@ -101,6 +136,6 @@ export function realSecretsOf(policies: readonly PlanPolicy[], key: string, valu
 }
 
 /** Stays the same if a leaf only moves within a list, as when an item before it is removed. */
-export function placeOf({ key }: ValuePart): string {
-  return key.replace(/\/\d+(?=\/|$)/g, '/0');
+export function placeOf({ key }: Pick<ValuePart, 'key'>): string {
+  return key.replace(/\/\d+(?=\/|$)|\[\d+\]/g, '/0');
 }

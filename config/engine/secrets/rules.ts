@@ -1,7 +1,4 @@
-/*
- * The rules about secrets and patterns. They see the writes of every plan, whichever command it comes from. To add a rule,
- * list its function in `RULES`, and give its finding a text and a verdict. A finding without keys is dropped.
- */
+/* The rules about secrets that need no file of their own. `planning/rules.ts` lists all rules. */
 
 import { isPlaceholder } from '../../document/document.ts';
 import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../../document/encrypted.ts';
@@ -11,14 +8,9 @@ import { parentsOf } from '../../document/paths.ts';
 import { policiesNear } from '../../document/policy-index.ts';
 import { isSensitive, sensitivePoliciesOf } from '../../document/sensitive.ts';
 import { mayHoldToken, startsWithToken, unwrapTokens } from '../../document/token.ts';
-import { kindOfChange, verdictOf } from '../findings/verdicts.ts';
-import { lostBases, skippedBases } from '../planning/bases.ts';
 import type { Change } from '../planning/change.ts';
-import type { Draft, Goal, PlanPolicy, SkipReason, Target, Version } from '../planning/goals.ts';
-import type { Inheritance } from '../planning/inheritance.ts';
+import type { PlanPolicy, SkipReason, Version } from '../planning/goals.ts';
 import { nullsOf } from '../planning/merge-outlines.ts';
-import { missedKeys } from '../planning/pattern-rules.ts';
-import type { PlanFinding } from '../planning/warnings.ts';
 import {
   areSameRecipients,
   ciphertextsOf,
@@ -38,60 +30,16 @@ import {
   sensitiveLeavesOf,
   unprotectedSecrets,
 } from '../secrets.ts';
-import { exposedSecrets } from './exposure.ts';
-import { alsoInherited, coveredSecrets } from './inherited.ts';
 import { matchItems, type Properties, propertiesOf, propertyListsOf } from './list-items.ts';
-import { blankedSecrets, garbledSecrets, secretsInInvalidJson, unwrappedSecrets } from './replacements.ts';
 import type { SecretFinding } from './warnings.ts';
 
-type Rule = (change: Change) => Iterable<PlanFinding>;
-
-/** A rule runs unless the verdict of its code is `off`. Only the first refusal is reported, so causes come first. */
-const RULES: readonly (readonly [PlanFinding['code'], Rule])[] = [
-  ['base-lost', lostBases],
-  ['secret-lost', lostSecrets],
-  ['secret-replaced', alsoInherited(replacedSecrets)],
-  ['secret-empty', emptySecrets],
-  ['secret-missing', missingSecrets],
-  ['secret-misplaced', misplacedSecrets],
-  ['secret-garbled', alsoInherited(garbledSecrets)],
-  ['secret-blanked', alsoInherited(blankedSecrets)],
-  ['secret-in-invalid-json', alsoInherited(secretsInInvalidJson)],
-  ['secret-exposed', exposedSecrets],
-  ['secret-hidden', hiddenSecrets],
-  ['secret-covered', coveredSecrets],
-  ['secret-unprotected', unprotectedMoves],
-  ['no-recipients', forbiddenSecrets],
-  ['near-miss', nearMisses],
-  ['secret-unwrapped', alsoInherited(unwrappedSecrets)],
-  ['pattern-misses', missedKeys],
-  ['plain-secret', plainSecrets],
-  ['plain-source', plainSources],
-  ['foreign-ciphertext', foreignCiphertext],
-  ['unusable-token', change => strayTokens(change, 'unusable-token')],
-  ['copied-token', change => strayTokens(change, 'copied-token')],
-  ['secret-newline', finalNewlines],
-  ['base-skipped', skippedBases],
-  ['unrotated-ciphertext', incompleteRotation],
-];
-
-export function applyRules(target: Target, goal: Goal, draft: Draft, inherited: Inheritance): PlanFinding[] {
-  const { policies, entries: stored, base, canonicalKey } = target;
-  const keyOf = canonicalKey ?? ((key: string) => key);
-  const writes = canonicalKey
-    ? draft.writes.map(write => ({ ...write, key: keyOf(write.key) }))
-    : draft.writes;
-  const change = { goal, policies, stored, inherited, writes, draft, keyOf, base };
-  return RULES.flatMap(([code, rule]) =>
-    verdictOf(code, kindOfChange(goal)) === 'off' ? [] : [...rule(change)],
-  );
-}
-
 /** A secret is emptied or removed, other than by moving it, or by a caller that names its key for removal. */
-function* lostSecrets({ goal, policies, writes, keyOf }: Change): Iterable<SecretFinding> {
+export function* lostSecrets({ goal, traits, policies, writes, keyOf }: Change): Iterable<SecretFinding> {
+  // A source that keeps secrets has its own account of them.
+  if (traits.hasAllSecrets || traits.keepsSecrets) return;
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
   const emptied = writes.flatMap(({ key, before, after }) => {
-    if (named.has(key) || (goal.kind === 'move' && after === undefined)) return [];
+    if (named.has(key) || ((goal.kind === 'move' || traits.isSingleKeys) && after === undefined)) return [];
     const isFilled = filledKeysOf(new Map(after && [[key, after]]));
     return filledSecretsOf(policies, key, before).filter(secret => !isFilled(secret.key));
   });
@@ -119,7 +67,8 @@ function filledSecretsOf(policies: readonly PlanPolicy[], key: string, version?:
 }
 
 /** An imported file has a text for a stored secret, such as `changeme`. New ciphertext is no placeholder. */
-function* replacedSecrets({ policies, writes, draft }: Change): Iterable<SecretFinding> {
+export function* replacedSecrets({ traits, policies, writes, draft }: Change): Iterable<SecretFinding> {
+  if (!traits.keepsSecrets) return;
   const old = writes.flatMap(({ key, before }) => filledSecretsOf(policies, key, before));
   const next = writes.flatMap(({ key, after }) => filledSecretsOf(policies, key, after));
   const [oldTexts, texts] = [new Set(old.map(({ text }) => text)), new Set(next.map(({ text }) => text))];
@@ -141,7 +90,8 @@ function jsonKeyOf(key: string, version: Version | undefined): string | undefine
 }
 
 /** Such a file has a blank or a null where there is no secret to keep. */
-function* emptySecrets({ policies, writes }: Change): Iterable<SecretFinding> {
+export function* emptySecrets({ traits, policies, writes }: Change): Iterable<SecretFinding> {
+  if (!traits.keepsSecrets) return;
   const blanksOf = (key: string, version: Version | undefined) => [
     ...leavesOf(key, version?.value, ({ text }) => ['', 'null'].includes(text.trim())).map(leaf => leaf.key),
     ...nullsOf(new OutlineIndex([[key, version?.value ?? '']])),
@@ -155,7 +105,14 @@ function* emptySecrets({ policies, writes }: Change): Iterable<SecretFinding> {
 }
 
 /** A promotion or a rollback leaves a secret out, and the target has none of its own. */
-function* missingSecrets({ goal, policies, stored, draft, keyOf, base }: Change): Iterable<SecretFinding> {
+export function* missingSecrets({
+  goal,
+  policies,
+  stored,
+  draft,
+  keyOf,
+  base,
+}: Change): Iterable<SecretFinding> {
   if (goal.kind !== 'promote' && goal.kind !== 'rollback') return;
   const isFilled = filledKeysOf(stored);
   // Either side may have encrypted a JSON value as a whole.
@@ -178,7 +135,7 @@ function* missingSecrets({ goal, policies, stored, draft, keyOf, base }: Change)
 }
 
 /** A secret such as `db[0].password` is left alone, while another item takes that position. */
-function* misplacedSecrets({ policies, stored, draft, base }: Change): Iterable<SecretFinding> {
+export function* misplacedSecrets({ policies, stored, draft, base }: Change): Iterable<SecretFinding> {
   if (!draft.skipped?.size) return;
   const result = new Map(stored);
   for (const { key, after } of draft.writes) result.set(key, after ?? { value: null });
@@ -199,7 +156,7 @@ function* misplacedSecrets({ policies, stored, draft, base }: Change): Iterable<
 }
 
 /** A new value takes the place of a section whose secret stays, so readers would lose that secret. */
-function* hiddenSecrets({ goal, policies, stored, draft, keyOf }: Change): Iterable<SecretFinding> {
+export function* hiddenSecrets({ goal, policies, stored, draft, keyOf }: Change): Iterable<SecretFinding> {
   const isValue = (version?: Version) => version !== undefined && !isPlaceholder(version.value ?? '');
   const newValues = new Set(
     draft.writes.flatMap(({ key, before, after }) => (isValue(after) && !isValue(before) ? key : [])),
@@ -213,16 +170,16 @@ function* hiddenSecrets({ goal, policies, stored, draft, keyOf }: Change): Itera
 }
 
 /** Policies do not follow keys, so a move can take a secret to where it is less protected. */
-function* unprotectedMoves({ goal, policies, base }: Change): Iterable<SecretFinding> {
+export function* unprotectedMoves({ goal, policies, base }: Change): Iterable<SecretFinding> {
   if (goal.kind !== 'move') return;
   for (const [key, { value }] of goal.moved) {
     const to = { key: base + key.slice(goal.from.length), policies };
-    yield { code: 'secret-unprotected', keys: unprotectedSecrets(value, { key, policies }, to), by: 'move' };
+    yield { code: 'secret-unprotected', keys: unprotectedSecrets(value, { key, policies }, to) };
   }
 }
 
 /** A layer without recipients gets a new secret. */
-function* forbiddenSecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
+export function* forbiddenSecrets({ goal, policies, writes }: Change): Iterable<SecretFinding> {
   if (!policies.some(({ forbidden }) => forbidden !== undefined)) return;
   const isCopy = goal.kind === 'promote' || goal.kind === 'rollback';
   for (const { key, before, after } of writes) {
@@ -233,22 +190,31 @@ function* forbiddenSecrets({ goal, policies, writes }: Change): Iterable<SecretF
   }
 }
 
-/** A new key looks like a secret, and a pattern misses it only by case or by a dot. */
-function* nearMisses({ policies, stored, writes, keyOf }: Change): Iterable<SecretFinding> {
+/** A new key looks like a secret, and a pattern misses it only by case or by a dot. One that was missed before may be renamed. */
+export function* nearMisses({ policies, stored, writes, keyOf }: Change): Iterable<SecretFinding> {
   const covered = writes.filter(({ key }) => sensitivePoliciesOf(policies, key).length > 0);
-  if (covered.length === 0) return;
-  const hasValue = filledKeysOf(new Map([...stored].map(([key, version]) => [keyOf(key), version])));
-  for (const { key, after } of covered)
-    for (const leaf of markedLeavesOf(policies, key, after?.value)) {
+  const missesIn = (key: string, version: Version | undefined) => [
+    ...markedLeavesOf(policies, key, version?.value).flatMap(leaf => {
       const [pattern] = !leaf.isEncrypted && looksSecret(leaf) ? nearMissesOf(policies, leaf.key) : [];
-      if (pattern !== undefined && !hasValue(leaf.key))
-        yield { code: 'near-miss', keys: [leaf.key], pattern };
-    }
+      return pattern === undefined ? [] : [{ ...leaf, pattern }];
+    }),
+  ];
+  const misses = covered.flatMap(({ key, after }) => missesIn(key, after));
+  if (misses.length === 0) return;
+  const hasValue = filledKeysOf(new Map([...stored].map(([key, version]) => [keyOf(key), version])));
+  const staying = new Set(misses.map(({ key }) => key));
+  const gone = covered
+    .flatMap(({ key, before }) => missesIn(key, before))
+    .filter(({ key }) => !staying.has(key));
+  const renamed = new Set(gone.map(({ text }) => text));
+  for (const { key, text, pattern } of misses)
+    if (!hasValue(key) && !renamed.has(text)) yield { code: 'near-miss', keys: [key], pattern };
 }
 
 /** A value that looks like a secret stays plain, although its prefix encrypts others. */
-function* plainSecrets({ goal, policies, stored, writes }: Change): Iterable<SecretFinding> {
-  if (!policies.some(({ encrypt }) => encrypt !== undefined)) return;
+export function* plainSecrets({ goal, traits, policies, stored, writes }: Change): Iterable<SecretFinding> {
+  // A source with all its secrets is checked where the line of each is known.
+  if (traits.hasAllSecrets || !policies.some(({ encrypt }) => encrypt !== undefined)) return;
   const isEncryptedElsewhere = encryptionTestOf(policies);
   const findIn = (key: string, value?: string | null) =>
     findPlainSecrets(policies, { key, text: value ?? '' }, isEncryptedElsewhere);
@@ -296,7 +262,7 @@ function findPlainSecrets(
 }
 
 /** The source of a promotion, such as a canary layer, has plain text where the target would have ciphertext. */
-function* plainSources({ goal, policies, keyOf, base }: Change): Iterable<SecretFinding> {
+export function* plainSources({ goal, policies, keyOf, base }: Change): Iterable<SecretFinding> {
   if (goal.kind !== 'promote' || !policies.some(({ encrypt }) => encrypt !== undefined)) return;
   const [from, to] = [keyOf(goal.sourceBase ?? ''), keyOf(base)];
   const keys = [...goal.values]
@@ -308,7 +274,14 @@ function* plainSources({ goal, policies, keyOf, base }: Change): Iterable<Secret
 }
 
 /** Ciphertext is stored as it is. An age file does not name its recipients, so only its old key can tell what they are. */
-function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable<SecretFinding> {
+export function* foreignCiphertext({
+  goal,
+  traits,
+  policies,
+  writes,
+  keyOf,
+}: Change): Iterable<SecretFinding> {
+  if (traits.hasAllSecrets) return;
   for (const { key, before, after } of writes) {
     const parts = ciphertextsOf(key, after?.value);
     if (parts.length === 0 || isEncryptedAgain(policies, goal, key, after)) continue;
@@ -325,10 +298,8 @@ function* foreignCiphertext({ goal, policies, writes, keyOf }: Change): Iterable
 }
 
 /** A new token does not fit the place that it is written to, so it would be stored like any other text. */
-function* strayTokens(
-  { policies, writes }: Change,
-  code: 'unusable-token' | 'copied-token',
-): Iterable<SecretFinding> {
+export function* strayTokens({ traits, policies, writes }: Change): Iterable<SecretFinding> {
+  const code = traits.restores ? 'copied-token' : 'unusable-token';
   const isToken = ({ text }: ValuePart) => startsWithToken(text);
   for (const { key, before, after } of writes) {
     const value = unwrapTokens(policies, key, after?.value ?? '');
@@ -340,7 +311,7 @@ function* strayTokens(
 }
 
 /** A secret of one line ends in a newline. After JSON or a token, that does no harm. */
-function* finalNewlines({ policies, writes }: Change): Iterable<SecretFinding> {
+export function* finalNewlines({ policies, writes }: Change): Iterable<SecretFinding> {
   for (const { key, after } of writes) {
     const text = after?.value ?? '';
     if (!isLineWithNewline(text) || isContainer(text) || startsWithToken(text)) continue;
@@ -349,7 +320,7 @@ function* finalNewlines({ policies, writes }: Change): Iterable<SecretFinding> {
 }
 
 /** A rotation leaves ciphertext with its old recipients, or makes it unreadable for the identity that rotates it. */
-function* incompleteRotation({ goal, stored }: Change): Iterable<SecretFinding> {
+export function* incompleteRotation({ goal, stored }: Change): Iterable<SecretFinding> {
   if (goal.kind !== 'rotate') return;
   for (const [key, { plain, value }] of stored)
     if (ciphertextsOf(key, plain ?? value).length > 0) yield { code: 'unrotated-ciphertext', keys: [key] };

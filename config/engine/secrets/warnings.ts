@@ -6,12 +6,11 @@ import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 type Facts =
   | { readonly code: 'secret-kept' }
   | { readonly code: 'secret-hidden'; readonly hiddenBy: string }
-  | { readonly code: 'secret-covered' }
   | { readonly code: 'secret-unmatched' }
   | { readonly code: 'secret-orphaned' }
   | { readonly code: 'secret-blanked' }
   | { readonly code: 'secret-garbled' }
-  | { readonly code: 'secret-unwrapped' }
+  | { readonly code: 'secret-unwrapped'; readonly secret: string }
   | { readonly code: 'secret-misplaced' }
   // If the secrets are members of a JSON value, a command must name the key of that value.
   | { readonly code: 'secret-replaced'; readonly jsonKey: string | undefined }
@@ -21,7 +20,7 @@ type Facts =
   | { readonly code: 'secret-exposed'; readonly into: string }
   | { readonly code: 'secret-copied'; readonly into: readonly string[] }
   | { readonly code: 'secret-in-invalid-json' }
-  | { readonly code: 'secret-unprotected'; readonly by: 'move' | 'patterns' }
+  | { readonly code: 'secret-unprotected' }
   | { readonly code: 'secret-split'; readonly rev: number; readonly restoredKey: string }
   | { readonly code: 'no-recipients'; readonly prefix: string; readonly isCopy: boolean }
   | { readonly code: 'near-miss'; readonly pattern: string }
@@ -47,7 +46,7 @@ function restoreCommandOf(key?: string): string {
   return `raftline rollback ${key ? quoteForShell(key) : 'KEY'} --rev REV --include-encrypted`;
 }
 
-function listSecrets(keys: readonly string[]): string {
+export function listSecrets(keys: readonly string[]): string {
   return `${keys.length === 1 ? 'secret' : 'secrets'} ${listKeys(keys)}`;
 }
 
@@ -56,8 +55,6 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
     `the stored ${keys.length === 1 ? 'secret stays' : 'secrets stay'} in ${keys.map(quoteKey).join(', ')}`,
   'secret-hidden': ({ keys, hiddenBy }) =>
     `the value of ${quoteKey(hiddenBy)} would take the place of the section that has the ${listSecrets(keys)}; if that is intended, first delete the stored section with raftline remove`,
-  'secret-covered': ({ keys }) =>
-    `a value of the file would replace the list or section that has the inherited ${listSecrets(keys)}; put the secret itself in the file, or leave that value out. If you mean it, use raftline set --yes`,
   'secret-unmatched': ({ keys }) =>
     `this drops the ${listSecrets(keys)}, because no list item in the file matches the item that was stored there one to one; unless you have removed that item, import its secret again, and give each item a unique "name"`,
   'secret-orphaned': ({ keys }) =>
@@ -66,8 +63,8 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
     `a blank or a reference would replace the ${listSecrets(keys)}; write the secret itself, or remove its key or member`,
   'secret-garbled': ({ keys }) =>
     `the value of ${listKeys(keys)} contains a mask, a part of one, or damaged ciphertext; leave the old text as it was, or replace all of it by the secret`,
-  'secret-unwrapped': ({ keys }) =>
-    `the value of ${listKeys(keys)} would lose a secret and gain plain text, which may be that secret; write the whole JSON with the stored names, or remove the secret in a write of its own`,
+  'secret-unwrapped': ({ keys, secret }) =>
+    `this would lose the secret ${quoteKey(secret)} and gain plain text in ${listKeys(keys)}, which may be that secret; keep the stored names, or remove the secret in a change of its own`,
   'secret-misplaced': ({ keys }) =>
     `this leaves the ${listSecrets(keys)} in place, but the list item there may not be the one that was stored; if the item needs another secret, store that with raftline set`,
   'secret-replaced': ({ keys, jsonKey }) =>
@@ -91,10 +88,8 @@ export const SECRET_DESCRIBERS: Describers<SecretFinding> = {
     `the plain text of ${listKeys(into)} contains the secret of ${listKeys(keys)}; add it to the encrypted patterns of the policy, and change the secret`,
   'secret-in-invalid-json': ({ keys }) =>
     `the value of ${listKeys(keys)} is no longer valid JSON, so its secret members would be stored as plain text; correct the JSON`,
-  'secret-unprotected': ({ keys, by }) =>
-    by === 'move'
-      ? `at the new place, the ${listSecrets(keys)} would not be masked, not be encrypted, or have other recipients; first give that place the same policy with raftline policy set`
-      : `the new list replaces the old one, and would end the masking or the encryption of the ${listSecrets(keys)}; repeat the patterns that stay`,
+  'secret-unprotected': ({ keys }) =>
+    `at the new place, the ${listSecrets(keys)} would not be masked, not be encrypted, or have other recipients; first give that place the same policy with raftline policy set`,
   'secret-split': ({ keys, rev, restoredKey }) =>
     `revision ${rev} wrote the ${listSecrets(keys)}, which would stay, together with ${quoteKey(restoredKey)}, which would go back; run raftline rollback with --include-encrypted to restore both, with --exclude to keep one as it is, or with an --identity that shows the secret to be unchanged`,
   'no-recipients': ({ keys, prefix, isCopy }) =>

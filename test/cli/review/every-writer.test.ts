@@ -20,6 +20,8 @@ const DOCUMENT = {
   hosts: ['a'],
   log: { level: { root: 'INFO' } },
   logging: { level: { 'com.foo': 'INFO' } },
+  maxActive: 5,
+  annotations: { 'example.com/size': 'm' },
   city: { 東京: 1 },
   db: { host: 'pg', password: 'hunter2' },
   users: [ANN],
@@ -58,10 +60,9 @@ function fileOf(document: unknown, path: string, value: string): string {
   return json(put(document, path.split('/')));
 }
 
-/** Has the value in another prefix with the same policy. */
+/** Has the value in a plain prefix. */
 async function sourceOf(prefix: string, path: string, value: string): Promise<string> {
   const source = `/source${prefix}`;
-  await client.setPolicy(source, POLICY);
   await client.set(source + path, value);
   return source;
 }
@@ -81,8 +82,25 @@ const WRITERS = {
     return refusal;
   },
   'edit PREFIX': (prefix, path, value) => edit(fileOf(DOCUMENT, path, value), prefix, '--format=json'),
+  async 'console document'(prefix, path, value) {
+    const backend = createBackend(() => client);
+    const { version } = await backend.document({ prefix, format: 'json' });
+    const text = fileOf(DOCUMENT, path, value);
+    const planning = backend.planDocument({ prefix, format: 'json', version, text });
+    return refusalOf(planning.then(({ plan }) => backend.applyPlan({ plan, message: '' })));
+  },
   import: (prefix, path, value) =>
     run('import', cluster.write('new.json', fileOf({}, path, value)), '--format=json', '--prefix', prefix),
+  'import of a listing': (prefix, path, value) =>
+    run(
+      'import',
+      cluster.write(
+        'consul.json',
+        json([{ key: path, flags: 0, value: btoa(Buffer.from(value).toString('latin1')) }]),
+      ),
+      '--prefix',
+      prefix,
+    ),
   apply(prefix, path, value) {
     cluster.write('layer.json', fileOf(DOCUMENT, path, value));
     const manifest = cluster.write('raftline.yaml', `layers: { ${prefix}: { file: layer.json } }`);
@@ -106,70 +124,58 @@ const WRITERS = {
 
 type WriterName = keyof typeof WRITERS;
 
-const SINGLE: WriterName[] = ['set', 'txn', 'edit KEY', 'console'];
-const EDITORS: WriterName[] = ['edit KEY', 'console', 'edit PREFIX'];
-const FILES: WriterName[] = ['edit PREFIX', 'import', 'apply'];
-const IMPORTS: WriterName[] = ['import', 'import of an export'];
-const BLANKED = { says: 'a blank or a reference', refusedBy: [...SINGLE, 'edit PREFIX' as const] };
-const GARBLED = { says: 'a mask, a part of one, or damaged ciphertext', refusedBy: [...SINGLE, ...FILES] };
-/** `apply` takes only tokens, and says so itself. */
-const DAMAGED = { ...GARBLED, says: 'damaged ciphertext|has no recipients' };
-const UNWRAPPED = { says: 'would lose a secret and gain plain text', refusedBy: SINGLE };
+/** `--yes` overrides the rules, and the others restore what was stored. */
+const EXEMPT: WriterName[] = ['set --yes', 'txn --yes', 'import of an export', 'rollback'];
+/** Their values have types of their own. A value of theirs replaces a section, and a section a value. */
+const TYPED: WriterName[] = ['edit PREFIX', 'console document', 'import', 'apply'];
+const IMPORTS: WriterName[] = ['import', 'import of a listing'];
 
-/** The writers that a case does not name store its value. */
+/** Every writer refuses a case that `says` something, except the exempt ones and those that it names. */
 interface Case {
   readonly says?: string;
-  readonly refusedBy?: readonly WriterName[];
-  /** These succeed, and leave the stored value. */
+  readonly storedBy?: readonly WriterName[];
+  /** These succeed, and leave the stored secret. */
   readonly keptBy?: readonly WriterName[];
 }
 
+const shape = (says: string): Case => ({ says, storedBy: TYPED });
+/** The file of `apply` has both spellings, and the keys of one file never conflict. */
+const spelling = (says: string): Case => ({ says, storedBy: ['apply'] });
+const BLANKED: Case = { says: 'a blank or a reference', keptBy: [...IMPORTS, 'import of an export'] };
+const REFERENCED: Case = { ...BLANKED, keptBy: IMPORTS };
+/** `apply` takes only tokens, and says so itself. */
+const GARBLED: Case = { says: 'damaged ciphertext|has no recipients' };
+const UNWRAPPED: Case = { says: 'gain plain text|has no secret|would take the place' };
+
 const CASES: readonly (readonly [title: string, path: string, value: string, Case])[] = [
-  ['a text for a boolean', 'mail', 'flase', { says: 'write true or false', refusedBy: SINGLE }],
-  ['a text for a number', 'workers', '3O', { says: 'write a number', refusedBy: SINGLE }],
-  ['a text for a list', 'hosts', 'a,b,c', { says: 'write JSON such as', refusedBy: SINGLE }],
+  ['a text for a boolean', 'mail', 'flase', shape('write true or false')],
+  ['a number for a boolean', 'mail', '1', shape('write true or false')],
+  ['a text for a number', 'workers', '3O', shape('write a number')],
+  ['a text for a list', 'hosts', 'a,b,c', shape('write JSON such as')],
   ['other JSON for a boolean', 'mail', '[1]', {}],
-  ['a value for a section', 'log/level', 'DEBUG', { says: 'is a section', refusedBy: SINGLE }],
-  ['a key below a value', 'db/host/name', 'x', { says: 'would be hidden', refusedBy: SINGLE }],
-  ['a name in another case', 'db/Host', 'x', { says: '/db/host"; set that key', refusedBy: SINGLE }],
-  ['a section in another case', 'DB/pool', '5', { says: '/db/pool"; set that key', refusedBy: SINGLE }],
-  ['other separators', 'logging.level.com.foo', 'x', { says: '/level/com.foo"; set', refusedBy: SINGLE }],
+  ['a value for a section', 'log/level', 'DEBUG', shape('is a section')],
+  ['a key below a value', 'db/host/name', 'x', shape('would be hidden')],
+  ['a name with a slash', 'annotations/example.com/mode', 'x', shape('a member of a new section')],
+  ['a name in another case', 'db/Host', 'x', spelling('/db/host"; set that key')],
+  ['a section in another case', 'DB/pool', '5', spelling('/db/pool"; set that key')],
+  ['other separators', 'logging.level.com.foo', 'x', spelling('/level/com.foo"; set')],
+  ['separators in place of capitals', 'max-active', '6', spelling('/maxActive"; set')],
   ['another name in another script', 'city/大阪', '2', {}],
-  ['an empty secret', 'db/password', '', { ...BLANKED, refusedBy: ['txn', ...EDITORS], keptBy: IMPORTS }],
-  ['a blank secret', 'db/password', ' ', { ...BLANKED, keptBy: IMPORTS }],
-  ['a reference for a secret', 'db/password', `$\{DB_PASSWORD}`, { ...BLANKED, keptBy: ['import'] }],
-  ['a variable for a secret', 'db/password', '$DB_PASSWORD', { ...BLANKED, keptBy: ['import'] }],
-  [
-    'a reference in a list',
-    'users',
-    json([{ ...ANN, password: '{{ pw }}' }]),
-    { ...BLANKED, keptBy: ['import'] },
-  ],
+  ['an empty secret', 'db/password', '', BLANKED],
+  ['a blank secret', 'db/password', ' ', BLANKED],
+  ['a reference for a secret', 'db/password', `$\{DB_PASSWORD}`, REFERENCED],
+  ['a variable for a secret', 'db/password', '$DB_PASSWORD', REFERENCED],
+  ['a reference in a list', 'users', json([{ ...ANN, password: '{{ pw }}' }]), REFERENCED],
+  ['a null for a secret', 'db/password', 'null', { ...BLANKED, storedBy: ['apply'] }],
   ['a password with a dollar sign', 'db/password', '$ecret', {}],
   ['a mask that lacks a character', 'db/password', KEPT_VALUE.slice(0, -1), GARBLED],
-  ['ciphertext that lacks its end', 'db/password', CIPHERTEXT.slice(0, 200), DAMAGED],
-  ['ciphertext that lacks a character', 'db/password', CIPHERTEXT.replace('TCtM', 'TCt'), DAMAGED],
-  ['whole ciphertext', 'db/password', CIPHERTEXT, { refusedBy: ['apply'] }],
+  ['ciphertext that lacks its end', 'db/password', CIPHERTEXT.slice(0, 200), GARBLED],
+  ['ciphertext that lacks a character', 'db/password', CIPHERTEXT.replace('TCtM', 'TCt'), GARBLED],
   ['the bare password for JSON', 'users', 'hunter3', UNWRAPPED],
-  [
-    'invalid JSON',
-    'users',
-    '[{"password":"x"},]',
-    { says: 'no longer valid JSON', refusedBy: [...SINGLE, 'edit PREFIX'] },
-  ],
-  ['a removed item', 'users', '[]', { keptBy: IMPORTS }],
-  [
-    'a misspelt secret in an item with a new host',
-    'users',
-    json([{ host: 'b', pasword: 'x' }]),
-    { says: 'secret', refusedBy: [...SINGLE, 'import'] },
-  ],
-  [
-    'a secret that a pattern narrowly misses',
-    'DB_PASSWORD',
-    'x',
-    { says: 'only by case or by a dot', refusedBy: [...SINGLE, ...FILES, 'planUpdate'] },
-  ],
+  ['invalid JSON', 'users', '[{"password":"x"},]', { says: 'no longer valid JSON' }],
+  ['a removed item', 'users', '[]', { keptBy: [...IMPORTS, 'import of an export'] }],
+  ['a misspelt secret in an item with a new host', 'users', json([{ host: 'b', pasword: 'x' }]), UNWRAPPED],
+  ['a secret that a pattern narrowly misses', 'smtpPassword', 'x', { says: 'only by case or by a dot' }],
 ];
 
 describe(
@@ -197,22 +203,27 @@ describe(
       const after = await client.get(prefix + path);
       for (const used of await client.policies()) await client.removePolicy(used.prefix);
       if (refusal === undefined)
-        return after.value === value ? 'stores' : after.mod === before.mod ? 'keeps' : `${after.value}`;
-      expect(refusal).to.match(new RegExp(says)).and.not.include('hunter');
-      expect(after.rev, 'the revision after a refusal').to.equal(before.rev);
+        return (after.value ?? 'null') === value
+          ? 'stores'
+          : after.mod === before.mod
+            ? 'keeps'
+            : `${after.value}`;
+      expect(refusal, String(writer.name)).to.match(new RegExp(says)).and.not.include('hunter');
+      const changes = await Array.fromAsync(client.changes(prefix, { from: (before.rev ?? 0) + 1 }));
+      expect(
+        changes.filter(({ type }) => type !== 'access'),
+        'the changes of a refusal',
+      ).to.deep.equal([]);
       return 'refuses';
     }
 
-    for (const [index, [title, path, value, { says, refusedBy, keptBy }]] of CASES.entries())
+    for (const [index, [title, path, value, { says, storedBy = [], keptBy }]] of CASES.entries())
       (index === 0 ? slow : long).it(`each writer has its verdict on ${title}`, async () => {
         const [actual, expected]: [Record<string, string>, Record<string, string>] = [{}, {}];
         for (const name of Object.keys(WRITERS) as WriterName[]) {
           actual[name] = await outcomeOf(WRITERS[name], path, value, says);
-          expected[name] = refusedBy?.includes(name)
-            ? 'refuses'
-            : keptBy?.includes(name)
-              ? 'keeps'
-              : 'stores';
+          const isRefused = says !== undefined && ![...EXEMPT, ...storedBy].includes(name);
+          expected[name] = keptBy?.includes(name) ? 'keeps' : isRefused ? 'refuses' : 'stores';
         }
         expect(actual).to.deep.equal(expected);
       });

@@ -135,7 +135,7 @@ describe(
     slow.it(
       'imports a blank over any other value, and over a secret that a nearer layer has erased',
       async () => {
-        await passes('set', '/prod/db/password', '');
+        await passes('set', '/prod/db/password', '', '--yes');
         const document = { db: { host: '', password: '' }, log: null };
         expect(await passes(...importing('/canary/', JSON.stringify(document)))).to.equal('');
         expect(await documentOf('/canary/')).to.deep.equal(document);
@@ -146,10 +146,10 @@ describe(
       'warns of an import that overrides an inherited secret, and refuses one that covers it',
       async () => {
         await refuses(
-          'inherited secret "/prod/users/0/password"',
+          'replace the secret "/prod/users/0/password"',
           ...importing('/prod/', 'users: [{name: bob, password: ""}]'),
         );
-        await refuses('inherited secret "/prod/db/password"', ...importing('/prod/', 'db: none'));
+        await refuses('lose the secret "/prod/db/password"', ...importing('/prod/', 'db: none'));
         expect(await passes(...importing('/prod/', 'db: {password: changeme}'))).to.include(
           'replaces the stored secret',
         );
@@ -165,9 +165,17 @@ describe(
         cluster.write('consul.json', JSON.stringify([...padding, item(key, text)])),
         '--prefix=/prod/',
       ];
-      await refuses('inherited secret', ...importOf('users', '[{"name":"ann","password":""}]'));
+      await refuses('replace the secret', ...importOf('users', '[{"name":"ann","password":""}]'));
       await passes(...importOf('db/password', ''));
       expect(await client.get('/prod/db/password')).to.include({ value: null });
+    });
+
+    slow.it('guards an inherited secret, but no inherited type, in a promotion and a move', async () => {
+      await client.set('/other/debug', 'flase');
+      await passes('promote', '/other/', '/canary/');
+      await client.set('/other/db/password', REFERENCE);
+      await refuses('would replace the secret', 'promote', '/other/', '/canary/');
+      await refuses('would replace the secret', 'move', '/other/db/', '/canary/db/');
     });
 
     slow.it('skips a base that the user may not read', async () => {

@@ -1,4 +1,6 @@
 /* The rules of the review that need more than one value: branches, schemas, lists, patterns and masks. */
+import { rmSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { expect } from 'chai';
 import { createBackend } from '../../../cli/console/backend.ts';
 import { generateKeyPair } from '../../../client/age/age.ts';
@@ -27,6 +29,8 @@ slow.describe(
     async function refuses(reason: string, ...args: string[]): Promise<void> {
       const { rev } = await client.ping();
       const { status, err } = await cluster.run(...args);
+      const [, unsaved] = /saved in (\S+)/.exec(err) ?? [];
+      if (unsaved !== undefined) rmSync(dirname(unsaved), { recursive: true });
       expect(err, args.join(' ')).to.include(reason);
       expect({ status, rev: (await client.ping()).rev }).to.deep.equal({ status: 2, rev });
     }
@@ -100,6 +104,128 @@ slow.describe(
       });
     });
 
+    describe('of files and copies', () => {
+      async function applyEnvFile(text: string): Promise<void> {
+        cluster.write('a.env', text);
+        await passes('apply', '--file', cluster.write('raftline.yaml', 'layers: { /a/: { file: a.env } }'));
+      }
+
+      it('keeps a type against properties, unless a schema gives the member one', async () => {
+        await passes(...importing('{cache: true, timeout: 30}'));
+        await refuses('"/a/cache" is a boolean', ...importing('cache=ture', 'a.properties'));
+        await client.setPolicy('/a/', {
+          schema: { properties: { timeout: { type: ['number', 'string'] } } },
+        });
+        await passes(...importing('timeout=30s', 'a.properties'));
+        await refuses('"/a/cache" is a boolean', ...importing('cache=ture', 'a.properties'));
+      });
+
+      it('lets a copy bring its own type along', async () => {
+        await passes('import', cluster.write('b.yaml', '{cache: auto, db: {pool: auto}}'), '--prefix=/b/');
+        for (const args of [
+          ['promote', '/b/', '/a/'],
+          ['move', '/b/', '/a/', '--overwrite'],
+        ]) {
+          await passes(...importing('{cache: true, db: {pool: 5}}'));
+          await passes(...args);
+          expect(await storedAt('db/pool')).to.equal('auto');
+        }
+      });
+
+      it('takes two spellings that one file or one txn brings together, but not one that an edit adds', async () => {
+        await passes(...importing('host: a'));
+        cluster.env.VISUAL = `cp ${cluster.write('saved', '{host: a, port: 1, Port: 2}')}`;
+        await passes('edit', '/a/', '--format=yaml');
+        await passes(...importing('{host: a, Host: b}'));
+        await passes('txn', json({ then: [set('user', 'a'), set('User', 'b')] }));
+      });
+
+      it('guards the booleans and the names of an applied .env file, and warns of other mismatches', async () => {
+        await applyEnvFile('DEBUG=true\nTAG=1234567\nport=80');
+        await refuses('"/a/DEBUG" is a boolean', 'set', '/a/DEBUG', 'flase');
+        await passes('set', '/a/DEBUG', 'False');
+        await refuses('a second spelling of "/a/port"', 'set', '/a/Port', '81');
+        await refuses('a second spelling of "/a/port"', ...importing('Port=81', 'b.env'));
+        const { status, err } = await cluster.run('set', '/a/TAG', 'abc1234');
+        expect(err).to.include('warning: "/a/TAG" looked like a number');
+        expect(status).to.equal(0);
+      });
+
+      it('leaves a plain store plain, even if it keeps versions', async () => {
+        await client.setPolicy('/a/', { keepVersions: 5 });
+        for (const [key, value] of [
+          ['/a/on', 'true'],
+          ['/a/on', 'hello'],
+          ['/a/ON', '1'],
+          ['/a/on/b', '1'],
+          ['/a/10.0.1.11', 'x'],
+          ['/a/10.0.11.1', 'x'],
+        ] as const)
+          expect(await cluster.run('set', key, value, '--quiet')).to.deep.equal({
+            status: 0,
+            out: '',
+            err: '',
+          });
+      });
+
+      for (const [stored, added] of [
+        ['db.url', 'db/url'],
+        ['db/url', 'db.url'],
+        ['DB_HOST', 'db/host'],
+        ['DB_HOST', 'dbHost'],
+        ['db/host', 'DB_HOST'],
+      ] as const)
+        it(`refuses ${added} beside ${stored} without an outline`, async () => {
+          await client.set(`/a/${stored}`, 'x');
+          await client.set(`/b/${added}`, 'y');
+          for (const args of [
+            ['set', `/a/${added}`, 'y'],
+            ['promote', '/b/', '/a/'],
+            ['move', `/b/${added}`, `/a/${added}`],
+          ])
+            await refuses(`a second spelling of "/a/${stored}"`, ...args);
+        });
+
+      it('finds a second spelling in a prefix of more than one page', async () => {
+        const names = Array.from({ length: 1_100 }, (_, index) => `A${index}=1`);
+        await passes(...importing([...names, 'DB_HOST=a'].join('\n'), 'a.env'));
+        await refuses('a second spelling of "/a/DB_HOST"', ...importing('db.host=b', 'a.properties'));
+      });
+
+      it('lets a key be renamed to another spelling, and one that a pattern already misses be renamed', async () => {
+        await passes(...importing('{host: a, smtpPassword: x}'));
+        await client.setPolicy('/a/', { sensitive: ['*password'] });
+        await passes('move', '/a/host', '/a/Host');
+        await passes('move', '/a/smtpPassword', '/a/mailPassword');
+      });
+
+      describe('with a secret', () => {
+        const editing = (text: string) => {
+          cluster.env.VISUAL = `cp ${cluster.write('saved', text)}`;
+          return ['edit', '/a/', '--format=yaml'];
+        };
+        beforeEach(async () => {
+          await client.setPolicy('/a/', { sensitive: ['*password'] });
+          await passes(...importing('db: {host: pg, password: hunter2}'));
+        });
+
+        it('refuses plain text under a similar name, or in the place of its section', async () => {
+          const rename = [{ op: 'remove', key: '/a/db/password' }, set('db/pasword', 'new')];
+          await refuses('gain plain text in "/a/db/pasword"', 'txn', json({ then: rename }));
+          for (const text of ['db: {host: pg, pasword: new}', 'db: pg/new']) {
+            await refuses('would lose the secret "/a/db/password"', ...editing(text));
+            cluster.write('a.yaml', text);
+            const manifest = cluster.write('raftline.yaml', 'layers: { /a/: { file: a.yaml } }');
+            await refuses('would lose the secret', 'apply', '--file', manifest, '--overwrite');
+          }
+        });
+
+        it('takes other plain text beside a secret that goes', async () => {
+          await passes(...editing('db: {host: pg, auth: iam}'));
+        });
+      });
+    });
+
     describe('of secrets', () => {
       async function encrypt(patterns: string[], sensitive?: string[]): Promise<void> {
         const recipients = [(await generateKeyPair()).recipient];
@@ -125,13 +251,16 @@ slow.describe(
         await passes('set', '/a/db/password', 'hunter2');
       });
 
-      it('lets set, but no txn, empty a secret of any type', async () => {
+      it('empties a secret of any type only with --yes', async () => {
         await client.setPolicy('/a/', { sensitive: ['*password'] });
         await passes(
           ...importing('workers: 4\npassword: 1234\nusers: [{host: a, password: x}]\nmail: {password: x}'),
         );
         await refuses('a blank or a reference', 'txn', json({ then: [set('mail/password', '')] }));
-        for (const path of ['password', 'users', 'mail/password']) await passes('set', `/a/${path}`, '');
+        for (const path of ['password', 'users', 'mail/password']) {
+          await refuses('a blank or a reference', 'set', `/a/${path}`, '');
+          await passes('set', `/a/${path}`, '', '--yes');
+        }
         await refuses('is a number', 'set', '/a/workers', '');
       });
 

@@ -35,7 +35,7 @@ function planOf(stored: Texts, goal: Goal, policies: readonly PlanPolicy[] = [PO
 }
 
 const findPlainSecrets = (policies: readonly PlanPolicy[], key: string, value: string) =>
-  planOf({}, { kind: 'edit-key', values: new Map([[key, { value }]]) }, policies).findings;
+  planOf({}, { kind: 'set', values: new Map([[key, { value }]]) }, policies).findings;
 const writesOf = ({ writes }: Plan) =>
   Object.fromEntries(writes.map(({ key, after }) => [key.slice('/p/'.length), after?.value ?? null]));
 const findingsOf = ({ findings }: Pick<Plan, 'findings'>) =>
@@ -275,6 +275,7 @@ describe('the plan of a promotion', () => {
   it('finds a property that the source overrides from another path', () => {
     expect(findingsAfter({ 'server/port': '80' }, { 'server.port': '90' })).to.deep.equal([
       'stale-properties /p/server/port',
+      'new-spelling /p/server.port',
     ]);
   });
 

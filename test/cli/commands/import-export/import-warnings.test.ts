@@ -52,6 +52,7 @@ describe(
         'app.properties': ['spring.config.activate.on-profile=prod', '#---', 'port=81'],
       };
       for (const [name, [condition, separator, setting]] of Object.entries(files)) {
+        await cluster.client().remove({ prefix: '/app/' });
         const text = [condition, separator, setting, separator, condition, setting].join('\n');
         for (const numbers of ['1,2', '2,3'])
           expect((await warningsOf(name, text, '--document', numbers)).join()).to.match(

@@ -71,14 +71,14 @@ describe(
       expect(err).to.include('is another spelling');
     });
 
-    it('refuses to add a nested spelling of a dotted name only if that was imported', async () => {
+    it('refuses to add a nested spelling of a dotted name, with or without an outline', async () => {
       const file = cluster.write('app.yaml', 'spring.datasource.url: a\nlevel:\n  com.shop: INFO\n');
       await cluster.run('import', file, '--prefix', '/app/');
       await expectRefusal('/app/spring/datasource/url', 'b', '"/app/spring.datasource.url"; set that key');
       await expectRefusal('/app/level/com/shop', 'DEBUG', '"/app/level/com.shop"; set that key');
       await expectWrite('/app/level/com.shop', 'DEBUG');
       await store({ '/hosts/example.com': 'a' });
-      await expectWrite('/hosts/example/com', 'b');
+      await expectRefusal('/hosts/example/com', 'b', '"/hosts/example.com"; set that key');
     });
 
     it('refuses a new key below an imported value or a JSON object, beside an outline', async () => {

@@ -20,14 +20,16 @@ describe('a command that meets more secrets than fit in its heap', function () {
     return raftline(args, { env, timeoutMs: 100_000 });
   }
 
-  long.it('move --overwrite replaces them in one revision, and warns of each that it empties', async () => {
+  long.it('move --overwrite replaces them in one revision, unless it would empty one', async () => {
     await storeSecrets();
     const client = cluster.client();
     await Promise.all(KEYS.map(key => client.set(`/new/${key}`, key.endsWith('9') ? '' : 'new')));
+    const refusal = await runWithSmallHeap('move', '/new/', '/certs/', '--overwrite');
+    expect(refusal.err).to.include('a blank or a reference would replace the secret "/certs/key109"');
+    await Promise.all(KEYS.map(key => client.set(`/new/${key}`, 'new')));
     const { status, out, err } = await runWithSmallHeap('move', '/new/', '/certs/', '--overwrite');
     expect(status, err).to.equal(0);
     expect(out).to.include('150 keys renamed from /new/ to /certs/ in revision');
-    expect(err).to.match(/empties or removes the secrets "\/certs\/key109", .* and 10 more/);
   });
 
   long.it('import --prune keeps them, and names each', async () => {

@@ -51,7 +51,7 @@ describe('the warnings about secrets of get, set and policy set', function () {
     expect(await errorsOf('set', write.key, write.value)).to.include(`set: warning: ${warning}`);
     const txn = `{"then":[${JSON.stringify({ op: 'set', ...write })}]}`;
     expect(await errorsOf('txn', txn)).to.include(`txn: warning: ${warning}`);
-    for (const key of ['/plain/db/password', '/plain/db/host', '/unprotected/DB_PASSWORD'])
+    for (const key of ['/plain/mail/password', '/plain/db/host', '/unprotected/DB_PASSWORD'])
       expect(await errorsOf('set', key, 'hunter2'), key).to.equal('');
   });
 

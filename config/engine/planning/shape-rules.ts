@@ -1,0 +1,217 @@
+/* A change keeps the types, the sections and the spellings of the document around its keys. */
+
+import { isPlaceholder } from '../../document/document.ts';
+import { isJsonObject } from '../../document/json-members.ts';
+import { directoriesOf, directoryOutlinedBy, guessTypeOf, type MemberType } from '../../document/outline.ts';
+import { OutlineIndex } from '../../document/outline-index.ts';
+import { parentsOf } from '../../document/paths.ts';
+import { plainScalar } from '../../document/plain-scalar.ts';
+import { policiesNear } from '../../document/policy-index.ts';
+import { startsWithToken } from '../../document/token.ts';
+import type { Finding } from '../findings.ts';
+import { isArmoured, isSwitch, looksSecret } from '../secrets.ts';
+import type { Change } from './change.ts';
+import type { Version, Write } from './goals.ts';
+import { isVariableName, nestedSpellingOf, Surroundings } from './surroundings.ts';
+
+const WORD = /^\s*\p{L}+\s*$/u;
+/** The spellings that readers take for a boolean without an outline. */
+const BOOLEAN = /^\s*(?:true|True|TRUE|false|False|FALSE)\s*$/;
+
+export function* shapeSlips(change: Change): Iterable<Finding> {
+  const { traits, draft, stored, neighbours } = change;
+  if (traits.isBulk || stored.size + neighbours.size + change.inherited.values.size === 0) return;
+  const writes = draft.writes.filter(
+    ({ key, after }) => after !== undefined && directoryOutlinedBy(key) === undefined,
+  );
+  if (writes.length === 0) return;
+  const shape = new ShapeReview(change);
+  for (const write of writes) {
+    yield* shape.findRetyping(write);
+    if (write.before !== undefined) yield* shape.findSupersededName(write);
+    else yield* [...shape.findSecondSpelling(write.key), ...shape.findBrokenSections(write.key)];
+  }
+}
+
+class ShapeReview {
+  readonly #change: Change;
+  /** The keys and outlines as they are after the change. */
+  readonly #result: Surroundings;
+  /** The keys that the change brings together. They never conflict with each other, as in a file with loggers. */
+  readonly #brought: Pick<ReadonlySet<string>, 'has'>;
+  /** The outlines that come with the new values. */
+  readonly #given: OutlineIndex;
+  readonly #storedDirectories: ReadonlySet<string>;
+
+  constructor(change: Change) {
+    const { goal, traits, draft, stored, neighbours, inherited } = change;
+    const isRemoved = (key: string) =>
+      goal.kind === 'move' ? goal.selects(key) : 'removes' in goal && goal.removes?.(key);
+    const result = new Map<string, Version>([
+      ...[...neighbours].filter(([key]) => !isRemoved(key)),
+      ...stored,
+    ]);
+    this.#storedDirectories = new Set([...result.keys()].flatMap(key => directoryOutlinedBy(key) ?? []));
+    for (const { key, after } of draft.writes)
+      if (after === undefined) result.delete(key);
+      else result.set(key, after);
+    this.#change = change;
+    this.#result = new Surroundings(result);
+    if (traits.isSingleKeys) this.#result.inherit(inherited);
+    // An edited document also has the stored keys, which its user has not brought.
+    const written = draft.writes.filter(({ before }) => !traits.startsFromStored || before === undefined);
+    const values: ReadonlyMap<string, Version> =
+      'values' in goal && !traits.startsFromStored
+        ? goal.values
+        : new Map(written.flatMap(({ key, after }) => (after ? [[key, after]] : [])));
+    this.#brought = values;
+    const outlines = [...values].filter(([key]) => directoryOutlinedBy(key) !== undefined);
+    this.#given = new OutlineIndex(outlines.map(([key, { value }]) => [key, value ?? '']));
+  }
+
+  /** A word or a number without a type of its own must have the type that the outline lists. */
+  *findRetyping({ key, before, after }: Write): Iterable<Finding> {
+    const replaced = before ?? this.#inheritedAt(key);
+    const [text, old] = [after?.value ?? '', replaced?.plain ?? replaced?.value ?? undefined];
+    if (this.#change.traits.hasOwnTypes || text === old || isArmoured(text) || startsWithToken(text)) return;
+    const listed = this.#result.members.get(key)?.type;
+    const type = typeOf(text, listed);
+    // Nobody writes `null`, `false` or brackets by mistake.
+    if (type !== 'string' && type !== 'number') return;
+    if (listed === undefined) yield* this.#findUnlikeValue(key, old, text);
+    // An outline has one type for all that only YAML can spell, such as `True` and `0x1F`.
+    else if (listed !== 'yaml' || type === 'string' || !this.#given.members.has(key)) {
+      const was = listed === 'yaml' ? typeOf(old ?? '', listed) : listed;
+      if (was === type || !isExpected(was) || (was === 'object' && old === undefined)) return;
+      // Ciphertext does not show its type. A password that a file had as digits may have become a word long ago.
+      if (old !== undefined && isArmoured(old)) {
+        if (looksSecret({ key, text })) return;
+        // Readers take `off` for a boolean. Any other text, such as `30s` after an emergency, has no type left to lose.
+      } else if (old !== undefined && typeOf(old, listed) === type && !isSwitch(old)) return;
+      yield { code: 'retyped', keys: [key], was };
+    }
+  }
+
+  /** Without an outline, the type of an applied value is a guess: `1234567` may be a commit id, and `1` a switch. */
+  *#findUnlikeValue(key: string, old: string | undefined, text: string): Iterable<Finding> {
+    if (old === undefined || !this.#isApplied(key)) return;
+    const guess = (value: string) => (BOOLEAN.test(value) ? 'boolean' : guessTypeOf(value));
+    const was = guess(old);
+    if (was === guess(text) || !isExpected(was)) return;
+    yield { code: was === 'boolean' && WORD.test(text) ? 'retyped' : 'unlike-before', keys: [key], was };
+  }
+
+  /** Where `db.url` and `db/url` are both stored, readers of properties take the later write. */
+  *findSupersededName({ key }: Write): Iterable<Finding> {
+    const nested = nestedSpellingOf(key);
+    if (
+      nested !== key &&
+      this.#result.values.has(nested) &&
+      this.#stays(nested) &&
+      !this.#inheritedAt(nested)
+    )
+      yield { code: 'second-spelling', keys: [nested], later: key };
+  }
+
+  /** No new key is a second spelling of a member that stays, or begins a second spelling of its section. */
+  *findSecondSpelling(key: string): Iterable<Finding> {
+    if (this.#inheritedAt(key) !== undefined) return;
+    const result = this.#result;
+    const isSectionThatStays = (other: string) =>
+      result.isSection(other) && result.directories.has(`${other}/`) && this.#stays(`${other}/`);
+    // In a plain store, `/Users/ann` and `/users/ann` are just two keys.
+    const counts = (other: string) =>
+      result.members.has(other) ||
+      this.#isApplied(other) ||
+      [key, other].some(isVariableName) ||
+      key.replaceAll('.', '/') === other.replaceAll('.', '/');
+    const isRival = (other: string) =>
+      result.values.has(other) ? this.#stays(other) && counts(other) : isSectionThatStays(other);
+    const inOtherSection = () =>
+      parentsOf(key)
+        .filter(parent => !this.#hadOutline(`${parent}/`))
+        .flatMap(parent =>
+          result
+            .otherSpellingsOf(parent)
+            .filter(isSectionThatStays)
+            .map(section => section + key.slice(parent.length)),
+        )
+        .at(-1);
+    const original = result.otherSpellingsOf(key).find(isRival) ?? inOtherSection();
+    if (original !== undefined) yield { code: 'new-spelling', keys: [key], original };
+  }
+
+  /** No new key hides a listed member, or is hidden by one, or makes a section of the start of a listed name. */
+  *findBrokenSections(key: string): Iterable<Finding> {
+    const result = this.#result;
+    const members = this.#inheritedAt(key) === undefined ? result.membersBelow(key) : [];
+    if (members.some(member => (result.values.has(member) || result.isNull(member)) && this.#stays(member)))
+      yield { code: 'hides-section', keys: [key] };
+    const isMeant = this.#change.traits.hasOwnTypes || result.isExactAt(key);
+    const sibling = isMeant ? undefined : result.nameSplitBy(key);
+    if (sibling !== undefined && this.#stays(sibling)) yield { code: 'split-name', keys: [key], sibling };
+    const hiddenBy = [...result.parentsOf(key)].findLast(
+      parent => this.#hidesKeysBelow(parent) && this.#stays(parent),
+    );
+    if (hiddenBy === undefined || !this.#isInDocument(key)) return;
+    const source = this.#inheritedAt(hiddenBy)?.key;
+    yield source === undefined
+      ? { code: 'below-value', keys: [key], hiddenBy }
+      : { code: 'below-inherited', keys: [key], source };
+  }
+
+  /** A plain value that no outline lists keeps the keys below it, as a logger does. So does `{}` outside an exact object. */
+  #hidesKeysBelow(key: string): boolean {
+    const text = this.#result.values.get(key);
+    if (text === undefined) return false;
+    return (
+      this.#result.members.has(key) ||
+      (isJsonObject(text) && (!isPlaceholder(text) || this.#result.isExactAt(key)))
+    );
+  }
+
+  /** Takes a key, or the directory of a section. A section is brought along by its outline. */
+  #stays(key: string): boolean {
+    if (key.endsWith('/')) return this.#hadOutline(key) && !this.#given.directories.has(key);
+    return !this.#brought.has(key) && (this.#result.values.has(key) || !this.#given.members.has(key));
+  }
+
+  #hadOutline(directory: string): boolean {
+    const { traits, inherited } = this.#change;
+    return (
+      this.#storedDirectories.has(directory) || (traits.isSingleKeys && inherited.directories.has(directory))
+    );
+  }
+
+  #inheritedAt(key: string): (Version & { readonly key: string }) | undefined {
+    const { traits, inherited } = this.#change;
+    return traits.isSingleKeys ? inherited.values.get(key) : undefined;
+  }
+
+  #policiesOf(name: string): Change['policies'] {
+    const key = this.#change.keyOf(name);
+    return policiesNear(this.#change.policies, key).filter(({ prefix }) => key.startsWith(prefix));
+  }
+
+  #isApplied(key: string): boolean {
+    return this.#policiesOf(key).some(({ isApplied }) => isApplied);
+  }
+
+  #isInDocument(key: string): boolean {
+    return (
+      directoriesOf(key).some(directory => this.#result.directories.has(directory)) ||
+      this.#policiesOf(key).length > 0
+    );
+  }
+}
+
+/** A string or a null may become anything. */
+function isExpected(type: MemberType): type is 'boolean' | 'number' | 'array' | 'object' {
+  return type !== 'string' && type !== 'null' && type !== 'yaml';
+}
+
+/** The type that readers give the text of a member which is not listed as a string. */
+function typeOf(text: string, listed: MemberType | undefined): MemberType {
+  const scalar = listed === 'yaml' ? plainScalar(text) : text;
+  return guessTypeOf(typeof scalar === 'string' ? scalar : scalar.text);
+}
