@@ -12,6 +12,7 @@ import {
 import { MESSAGE_FLAG, messageOf, UsageError } from '../../program/command-spec.ts';
 import { formatCount, print, printError, quoteIfNeeded } from '../../program/output.ts';
 import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
+import { untilStopped } from '../../program/stoppable-writes.ts';
 import { findingPrinter } from '../../program/warnings.ts';
 import { describeUnprotected } from '../../review/lost-protection.ts';
 import { policiesOf } from '../../review/policies.ts';
@@ -42,7 +43,8 @@ are never touched. If an application keeps writing the old names, those keys are
     json: { type: 'boolean', about: 'print the numbers of keys and revisions as a JSON object' },
   },
   arity: [2, 2],
-  async perform(invocation, { client }) {
+  async perform(invocation, context) {
+    const { client } = context;
     const { flags } = invocation;
     const [from = '', to = ''] = invocation.args;
     checkNames(from, to);
@@ -69,17 +71,27 @@ are never touched. If an application keeps writing the old names, those keys are
     if (loss !== undefined) printNote(invocation, `move: warning: ${loss}`);
     findingPrinter('move')(findings);
     const totals = { moved: 0, revisions: 0, rev: 0 };
+    const reportStop = (detail = ''): void =>
+      printError(
+        `move: stopped after ${formatCount(totals.moved, 'key')}${detail}; run it again for the rest`,
+      );
     try {
-      for await (const { moved, rev } of mover.run(messageOf(invocation))) {
-        totals.moved += moved;
-        totals.revisions += 1;
-        totals.rev = rev;
-        progress.update(() => `${totals.moved} of ${formatCount(keys, 'key')} renamed`);
+      const outcome = await untilStopped(context, async signal => {
+        for await (const { moved, rev } of mover.run({ ...messageOf(invocation), signal })) {
+          totals.moved += moved;
+          totals.revisions += 1;
+          totals.rev = rev;
+          progress.update(() => `${totals.moved} of ${formatCount(keys, 'key')} renamed`);
+        }
+      });
+      if (outcome.isStopped) {
+        progress.end();
+        reportStop(', and the next batch may have been renamed too');
+        return outcome.status;
       }
     } catch (error) {
       progress.end();
-      if (totals.moved > 0)
-        printError(`move: stopped after ${formatCount(totals.moved, 'key')}; run it again for the rest`);
+      if (totals.moved > 0) reportStop();
       if (hasCode(error, 'LEASE_NOT_FOUND'))
         printError('move: only a user with --all can rename keys attached to the lease of another user');
       throw error;
