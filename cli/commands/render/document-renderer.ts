@@ -164,7 +164,8 @@ function prepareFile(
   const { reading, findings: listFindings } = readAs(format, layers);
   const lost = format === 'properties' ? undefined : reading.findLostKey();
   const members = allMembers(reading.document());
-  const binaryValues = isQuiet ? [] : findBinaryValues(members);
+  // YAML has `!!binary`.
+  const binaryValues = isQuiet || format === 'yaml' ? [] : findBinaryValues(members);
   const sensitiveKey = findSensitiveKey(members, layers, notes);
   if (format === 'properties') {
     const { documents, secrets, findings } = readProperties(reading);

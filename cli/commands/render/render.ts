@@ -97,7 +97,7 @@ With --watch, a service that loses all its instances gets a warning. --keep-last
 until one registers, so a service that was really stopped stays listed. With --cache-file, that list also survives a restart.
 
 A binary value is rendered as its data URL, with a warning, or with --bytes as its bytes. For a file with nothing else, write the
-template {{ "/app/keystore" | key -}}, whose dash drops the newline after it.
+template {{ "/app/keystore" | key -}}, whose dash drops the newline after it. YAML output has such a value as !!binary.
 
 If a key, a layer or a base is missing, or all layers are empty, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged.
 

@@ -24,6 +24,7 @@ describe(
         await store.import('a.yaml', FILE);
         const text = await store.output(command, '/p/', '--format', 'yaml');
         expect(text).to.equal(FILE);
+        expect(await store.cluster.run(command, '/p/', '--format', 'yaml')).to.include({ err: '' });
         expect(parseYaml(text, { version: '1.1' }).probe).to.deep.equal(Buffer.from([0xff, 0, 0xfe, 1]));
         expect(await store.attempt('b.yaml', text, '--compare')).to.include({ status: 0 });
       });
