@@ -4,8 +4,10 @@ import ndjson from 'ndjson';
 import { WITH_OUTLINES } from '../../../client/context/outlines.ts';
 import { hasCode } from '../../../client/errors.ts';
 import { describeMissingHistory, type MissingHistory } from '../../../client/keys/history.ts';
+import { textsOf } from '../../../client/keys/surroundings.ts';
+import { renameEntries, type TextReader, textsIn } from '../../../client/tooling/export/renamed-export.ts';
 import { decryptEach } from '../../../client/tooling/secrets/secret-keys.ts';
-import { chainOf, copyBaseKey } from '../../../config/document/base.ts';
+import { chainOf } from '../../../config/document/base.ts';
 import { sharedPatternsOf } from '../../../config/engine/environment.ts';
 import type { Finding } from '../../../config/engine/findings.ts';
 import { findingsOfKey } from '../../../config/engine/read.ts';
@@ -105,6 +107,9 @@ serve --help), nothing is exported and the exit status is 1.
 With --identity, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked in a document. If only
 RAFTLINE_IDENTITY is set, an encrypted value is an error: give --identity, or make the variable empty.
 
+With --as and without --identity, nothing is printed if a secret would go to a prefix with other recipients. A prefix without
+recipients takes it, unless it would replace another secret there.
+
 To copy keys between environments, use raftline promote. To undo changes, use raftline rollback.
 
   raftline export /app/ > app.ndjson
@@ -118,14 +123,21 @@ To copy keys between environments, use raftline promote. To undo changes, use ra
   async perform(invocation, { client, signal }) {
     const options = { signal, ...WITH_OUTLINES };
     const when = await resolvePast('export', invocation, client, invocation.args[0] ?? '');
-    const readPolicies = () => maskingPoliciesOf(client, [keyPrefix(invocation.args[0] ?? '')]);
+    const prefixes = [invocation.args[0] ?? '', invocation.flags.as ?? []].flat().map(keyPrefix);
+    const readPolicies = () => maskingPoliciesOf(client, prefixes);
+    const readTexts = textsIn(client);
     async function* readNow(prefix: string): AsyncGenerator<StoredEntry> {
       if (invocation.flags.format === undefined) yield* client.list(prefix, { values: true, ...options });
       else yield* (await readPrefix(client, prefix)).entries;
     }
-    if (when === undefined) return exportAll(invocation, readNow, readPolicies);
+    if (when === undefined) return exportAll(invocation, readNow, readPolicies, readTexts);
     try {
-      return await exportAll(invocation, prefix => client.listAt(prefix, when, options), readPolicies);
+      return await exportAll(
+        invocation,
+        prefix => client.listAt(prefix, when, options),
+        readPolicies,
+        readTexts,
+      );
     } catch (error) {
       if (!hasCode(error, 'COMPACTED')) throw error;
       const isFromNode = error.line !== undefined;
@@ -160,7 +172,10 @@ async function exportFromBackup(file: string, invocation: ExportInvocation): Pro
   }
   const policies = state.policies.all();
   const chains = policies.map(({ prefix }) => chainOf(prefix, key => state.get(key)?.value));
-  return exportAll(invocation, read, async () => [...policies, ...sharedPatternsOf(chains, policies)]);
+  const readPolicies = async () => [...policies, ...sharedPatternsOf(chains, policies)];
+  const readTexts: TextReader = async keys =>
+    textsOf(keys.flatMap(key => [state.get(key) ?? []].flat().map(({ value }) => ({ key, value }))));
+  return exportAll(invocation, read, readPolicies, readTexts);
 }
 
 /** Yields the entries under a prefix, in key order. */
@@ -172,6 +187,7 @@ async function exportAll(
   invocation: ExportInvocation,
   readStored: EntryReader,
   readPolicies: PolicyReader,
+  readTexts: TextReader,
 ): Promise<number> {
   const identity = invocation.flags.identity && identityOptionOf(invocation).identity;
   const decryptedKeys: string[] = [];
@@ -211,9 +227,10 @@ async function exportAll(
       yield entry;
     }
   }
+  const readLines = identity === undefined ? read : readForPrinting;
   const progress = new ProgressReporter(invocation.flags.progress);
   const leasedCount = await (to === undefined
-    ? printLines(invocation, identity === undefined ? read : readForPrinting, progress)
+    ? printLines(invocation, await entriesToPrint(invocation, readLines, readPolicies, readTexts), progress)
     : writeFiles(to, invocation, read, progress, decryptedKeys, readPolicies));
   if (leasedCount > 0 && !invocation.flags.quiet)
     printError(
@@ -287,16 +304,30 @@ async function exportDocument(
   for (const note of notes) printNote(invocation, `export: ${note}`);
 }
 
+type PrintedEntries = AsyncIterable<Pick<StoredEntry, 'key' | 'value' | 'lease'>>;
+
+async function entriesToPrint(
+  { args: [prefix = ''], flags: { as, identity } }: ExportInvocation,
+  read: EntryReader,
+  readPolicies: PolicyReader,
+  readTexts: TextReader,
+): Promise<PrintedEntries> {
+  if (as === undefined) return read(prefix);
+  const from = keyPrefix(prefix);
+  return renameEntries(() => read(from), {
+    newKeyOf: key => (key.startsWith(from) ? joinKey(as, key.slice(from.length)) : undefined),
+    // Plain text suits any place, and must not be decrypted twice.
+    policies: identity === undefined ? await readPolicies() : [],
+    readTexts,
+  });
+}
+
 /** Prints the keys as JSON lines. Resolves with the number of skipped keys. */
 async function printLines(
-  { args: [prefix = ''], flags }: ExportInvocation,
-  read: EntryReader,
+  { flags }: ExportInvocation,
+  entries: PrintedEntries,
   progress: ProgressReporter,
 ): Promise<number> {
-  const { as } = flags;
-  const from = as === undefined ? prefix : keyPrefix(prefix);
-  const exportedKeyOf = (key: string) => (as === undefined ? key : joinKey(as, key.slice(from.length)));
-  const copyOf = (key: string) => (key.startsWith(from) ? exportedKeyOf(key) : undefined);
   const lines = ndjson.stringify();
   // On Windows, the library ends lines with CRLF, and PowerShell corrupts non-ASCII characters.
   const windowsTransform = new Transform({
@@ -312,21 +343,18 @@ async function printLines(
   let binaryKeyCount = 0;
   let leasedCount = 0;
   try {
-    for await (const { key, value: stored, lease } of read(from)) {
+    for await (const { key, value, lease } of entries) {
       if (lease !== undefined && !flags.leased) {
         leasedCount += 1;
         continue;
       }
-      const value = as === undefined ? stored : copyBaseKey(key, stored ?? '', copyOf);
-      if (value === undefined) continue;
       const content = flags.base64
         ? { base64: Buffer.from(decodeBinaryValue(value ?? '')).toString('base64') }
         : { value };
-      const exportedKey = exportedKeyOf(key);
-      const needsKeyBytes = flags.base64 && isBinaryKey(exportedKey);
-      const keyBase64 = needsKeyBytes ? Buffer.from(keyToBytes(exportedKey)).toString('base64') : undefined;
+      const needsKeyBytes = flags.base64 && isBinaryKey(key);
+      const keyBase64 = needsKeyBytes ? Buffer.from(keyToBytes(key)).toString('base64') : undefined;
       if (needsKeyBytes) binaryKeyCount += 1;
-      if (!lines.write({ key: exportedKey, ...content, lease, keyBase64 })) await once(lines, 'drain');
+      if (!lines.write({ key, ...content, lease, keyBase64 })) await once(lines, 'drain');
       keys += 1;
       progress.update(() => `${formatCount(keys, 'key')} exported`);
     }

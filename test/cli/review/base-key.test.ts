@@ -146,6 +146,15 @@ describe(
       }).to.deep.equal({ inTree: '/teams/shop/common/', alone: '/shop/common/', ontoBase: '/shop/common/' });
     });
 
+    slow.it('forms no cycle when a layer is exported onto an indirect base', async () => {
+      const lines = await run('export', '/shop/canary/', '--as=/shop/common/');
+      await run('import', cluster.write('copy.ndjson', lines));
+      expect({
+        pool: await run('get', '/shop/common/pool'),
+        base: await baseOf('/shop/common/'),
+      }).to.deep.equal({ pool: '3\n', base: undefined });
+    });
+
     slow.it('is not copied by a directory, whose import warns unless the base is stored', async () => {
       const directory = cluster.path('files');
       await run('export', '/shop/', `--to=${directory}`);
