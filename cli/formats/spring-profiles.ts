@@ -23,11 +23,19 @@ export function parseProfiles(texts: readonly string[]): string[] | undefined {
   return profiles.length > 0 && profiles.every(isName) ? profiles : undefined;
 }
 
-/** The documents that are in effect, without their conditions. Throws a `SettingsError` where that is not certain. */
+/**
+ * The documents that are in effect, without their conditions. Throws a `SettingsError` where that is not certain. Without
+ * any profile, they are those of `default`, and activate nothing.
+ */
 export function selectByProfiles(
   documents: readonly SpringDocument[],
   profiles: readonly string[],
 ): SpringDocument[] {
+  if (profiles.length === 0)
+    return selectByProfiles(documents, ['default']).map(({ line, properties }) => ({
+      line,
+      properties: properties.filter(({ name }) => !FALLBACK.test(name)),
+    }));
   const unconditional = documents.filter(document => expressionsOf(document).length === 0);
   const active = expandProfiles(unconditional, profiles);
   const selected = documents.filter(document => isSelected(document, active));

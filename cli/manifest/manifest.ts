@@ -228,7 +228,7 @@ class ManifestReader {
     const layer: Layer = {
       prefix,
       file: this.#resolve(file),
-      profiles: settings.profile,
+      profiles: this.#profilesOf(prefix, settings),
       schemaFile: schema?.file,
       bases: base === undefined ? [] : [...base.bases, base],
       isPartial,
@@ -247,6 +247,13 @@ class ManifestReader {
     };
     this.#layers.set(prefix, layer);
     return layer;
+  }
+
+  /** In a lowest base, `default` only chooses the shared documents. The environments over it must not start with it. */
+  #profilesOf(prefix: string, { profile, base }: Settings): Layer['profiles'] {
+    if (base !== undefined || String(profile) !== 'default') return profile;
+    const isOver = (other: Settings) => other.base !== undefined && directoryPrefix(other.base) === prefix;
+    return this.#settings.values().some(isOver) ? [] : profile;
   }
 
   #baseOf(prefix: string, base: string, dependants: readonly string[]): Layer {

@@ -25,6 +25,35 @@ layers:
       });
     }
 
+    slow.it('a base with the profile default leaves the activation to the layers over it', async () => {
+      repo.write({
+        'base.yaml': `spring.profiles.active: test\npool: 5\n---\n${ON}: test\npool: 1\n---\n${ON}: default\nsize: 2`,
+        'live.yaml': 'host: pg',
+        'trial.yaml': 'spring.profiles.active: dev',
+        'raftline.yaml': `layers:
+  /common/: { file: base.yaml, profile: default }
+  /live/: { file: live.yaml, base: /common/, profile: live }
+  /trial/: { file: trial.yaml, base: /common/, profile: trial }
+  /plain/: { file: trial.yaml, base: /trial/, profile: default }
+  /canary/: { file: live.yaml, base: /plain/ }
+  /alone/: { file: base.yaml, profile: default }
+`,
+      });
+      await repo.apply();
+      const activeIn = async (prefix: string) => (await render(prefix))['spring.profiles.active'];
+      expect({
+        live: await render('/live/'),
+        trial: await activeIn('/trial/'),
+        canary: await activeIn('/canary/'),
+        alone: await activeIn('/alone/'),
+      }).to.deep.equal({
+        live: { pool: 5, size: 2, host: 'pg' },
+        trial: 'trial',
+        canary: 'default',
+        alone: 'default',
+      });
+    });
+
     describe('import', () => {
       const runImport = (...flags: string[]) =>
         cluster.run('import', cluster.write('app.yaml', POOLS), '--prefix', '/app/', ...flags);
