@@ -7,6 +7,7 @@ import type { Success } from '../src/wire/reply.ts';
 import type { ExactFieldsOf, FieldsOf } from '../src/wire/request-fields.ts';
 import type { ReviewablePlan } from './config/change-plan.ts';
 import { type PlanOptions, type PromoteOptions, planUpdate, withWarnings } from './config/copy.ts';
+import { rejectSlips } from './config/misspelt-layer.ts';
 import {
   listPolicies,
   type Policy,
@@ -585,7 +586,7 @@ export class Client implements StoreMethods {
     options: SettingsOptions<Values> = {},
   ): Settings<Values> {
     warnOfUnknownOptions('settings', options);
-    return settings(this.#context, prefix, defaults, options);
+    return settings(this.#context, prefix, defaults, options, rejectSlips);
   }
 
   /**

@@ -51,8 +51,8 @@ export interface SettingsOptions<Values> extends CacheOptions {
 export type Settings<Values> = Readonly<Values> & {
   /**
    * Resolves once the settings are loaded, from the cluster or from the `cacheFile`. Until then they have their defaults.
-   * Rejects with KEY_NOT_FOUND if a layer is missing, a base is unclear, or a `required` setting has no valid value. The
-   * updates then continue until `$close`.
+   * Rejects with KEY_NOT_FOUND if a layer is missing or misspelt, a base is unclear, or a `required` setting has no valid
+   * value. The updates then continue until `$close`.
    */
   readonly $ready: Promise<void>;
   /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
@@ -82,6 +82,7 @@ export function settings<Values extends object>(
   prefixes: string | readonly string[],
   defaults: Values,
   options: SettingsOptions<Values>,
+  rejectSlips?: (context: ClientContext, emptyPrefixes: readonly string[]) => Promise<void>,
 ): Settings<Values> {
   const { validate = {}, required = [], onInvalid = ({ message }) => warn(message), cacheFile } = options;
   const validators = validate as Readonly<Record<string, Validator<unknown> | undefined>>;
@@ -127,7 +128,11 @@ export function settings<Values extends object>(
       return [...readers.values()].flatMap(reader => reader.findInvalidKeys(reading));
     },
   });
-  const ready = view.followLayers();
+  const ready = view.followLayers().then(async () => {
+    // If any layer has a key, the view has judged the others.
+    const isEmpty = view.layers.every(({ entries }) => entries.size === 0);
+    if (isEmpty && !view.stale?.isFromFile) await rejectSlips?.(context, named.required);
+  });
   /** The layers that the settings were last read from, with their bases. */
   let layers = view.layers;
   // Nobody may be awaiting `$ready`, and the defaults look like any other values.

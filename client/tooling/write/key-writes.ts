@@ -10,6 +10,7 @@ import type { ListedPolicy, Violation } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
 import { type ChangedEnvironment, readBaseEntries } from '../../config/environments.ts';
 import { mayBeLayer, withRecords } from '../../config/layer-records.ts';
+import { findSlips } from '../../config/misspelt-layer.ts';
 import { readNeighbours } from '../../config/neighbours.ts';
 import { type Confirmation, judge, reviewWithSchemas } from '../../config/review.ts';
 import { contextOfClient } from '../../config/target.ts';
@@ -50,7 +51,10 @@ export async function reviewRequest(
   const removed = [...succeeded, ...failed].flat().flatMap(removedPrefixOf);
   if (written.length + removed.length === 0) return { succeeded: [], failed: [] };
   const affected = new AffectedEnvironments(client);
-  const { entries, ...target } = await loadTarget(client, written, removed, affected);
+  const [{ entries, ...target }, slips] = await Promise.all([
+    loadTarget(client, written, removed, affected),
+    findSlips(contextOfClient(client), confirmation?.isGiven ? [] : written.map(({ key }) => key)),
+  ]);
   const edited = entries.get(request.key as string);
   if (edited !== undefined && plain !== undefined) entries.set(request.key as string, { ...edited, plain });
 
@@ -70,6 +74,7 @@ export async function reviewRequest(
     const isChecked = !confirmation?.isGiven && environments.some(({ schema }) => schema !== undefined);
     const violations = isChecked ? await findViolations(environments) : [];
     const effects: Finding[] = [
+      ...slips,
       ...violations.map(
         ({ key, reason, rule }) => ({ code: 'breaks-schema', keys: [key], reason, rule }) as const,
       ),

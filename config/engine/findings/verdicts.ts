@@ -62,6 +62,8 @@ export const VERDICTS: Readonly<Record<(PlanFinding | ReadFinding)['code'], Verd
   'base-cycle': 'refuse',
   'base-damaged': 'refuse',
   'base-lost': 'refuse',
+  'layer-misspelt': 'confirm',
+  'layer-emptied': 'confirm',
   'base-skipped': 'warn',
 
   // Recipients.

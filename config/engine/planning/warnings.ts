@@ -55,6 +55,10 @@ type Facts =
   | { readonly code: 'base-damaged' }
   /** `keys` are layers for which `apply` has written a base, whose key is gone. */
   | { readonly code: 'base-lost' }
+  /** The directories `keys` have no key, and are named nearly like the applied `layer` beside them. */
+  | { readonly code: 'layer-misspelt'; readonly layer: string }
+  /** `keys` are applied layers without any key. */
+  | { readonly code: 'layer-emptied' }
   /** An imported source has the base keys `keys`, which are not written. */
   | { readonly code: 'base-skipped' }
   // canary-differences.ts explains these codes.
@@ -146,6 +150,10 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
     `the base in ${listKeys(keys)} is not imported, so readers will not inherit from it; run raftline apply, or import the JSON lines of raftline export`,
   'base-lost': ({ keys }) =>
     `the key that names the base is missing in ${listKeys(keys)}, so readers would get these values without the inherited ones; run raftline apply, which restores it`,
+  'layer-misspelt': ({ keys, layer }) =>
+    `${listKeys(keys)} has no key, and is named nearly like the applied layer ${quoteKey(layer)}; correct the name`,
+  'layer-emptied': ({ keys }) =>
+    `all keys of the applied layer ${listKeys(keys)} are gone; restore them with raftline apply`,
   'lower-layers-uncovered': ({ keys }) =>
     `an object replaces the value of ${listKeys(keys)}, so the members that a lower layer has there will appear, although a canary did not see them; if there is such a layer, remove the unwanted members from it, or override them in the target`,
   'stale-properties': ({ keys }) =>

@@ -67,6 +67,16 @@ slow.describe(
       }).to.deep.equal({ firstImport: 7, import: 7, set: 4, newKey: 4 });
     });
 
+    it('set takes 4 and settings 3 in a plain directory beside applied layers, also if its name is similar', async () => {
+      await applyChain();
+      await root.set('/shop/prod/workers', '2');
+      expect({
+        newDirectory: await roundTripsOf('set', '/shop/flags/new/checkout', 'true'),
+        similarName: await roundTripsOf('set', '/shop/prod/db/user', 'app'),
+        settings: await roundTripsOfSettings('/shop/prod/'),
+      }).to.deep.equal({ newDirectory: 4, similarName: 4, settings: 3 });
+    });
+
     it('apply takes 8, and set 5 in an applied layer', async () => {
       const layers = '{ /shop/common/: { file: a.yaml }, /shop/production/: { file: a.yaml } }';
       const manifest = cluster.write('raftline.yaml', `layers: ${layers}`);
