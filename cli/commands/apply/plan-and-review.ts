@@ -77,7 +77,9 @@ export async function planAndReview(
     readMixedEnvironments(run),
     checkUnselectedLayers(run, filePlans, problems),
   ]);
-  checkForeignSchemas(run, mixed, problems);
+  // A run that writes to another manifest's layer by mistake must hear that, and not what it would break there.
+  const isForeign = plans.some(({ conflicts }) => conflicts?.some(({ code }) => code === 'other-name'));
+  if (!isForeign || invocation.flags.overwrite) checkForeignSchemas(run, mixed, problems);
   problems.stopIfAny();
 
   if (!invocation.flags.quiet) {
