@@ -19,14 +19,6 @@ export function assertPrivateOutput([key]: readonly string[], alternative?: stri
   );
 }
 
-/** `assertPrivateOutput` for a caller that prints the findings of a check. It has none. */
-export function standardOutputCheck(): (decryptedKeys: readonly string[]) => never[] {
-  return keys => {
-    assertPrivateOutput(keys);
-    return [];
-  };
-}
-
 /** Standard output may be closed. */
 function statStandardOutput(): Stats | undefined {
   try {

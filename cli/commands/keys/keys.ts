@@ -26,7 +26,7 @@ import { LIMITS } from '../../../src/wire/limits.ts';
 import type { FieldsOf } from '../../../src/wire/request-fields.ts';
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { escapeInvisible } from '../../../src/wire/text.ts';
-import { standardOutputCheck } from '../../files/readable-file.ts';
+import { assertPrivateOutput } from '../../files/readable-file.ts';
 import { IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
 import { containsName, directoryPrefix, findLongerName } from '../../options/prefix.ts';
 import {
@@ -110,7 +110,7 @@ A binary value is printed as a data URL, unless you pass --bytes.
       ? client.getAt(key, rev, signal && { signal })
       : sendRequest({ ...context, isJson: printsReply }, 'get', { key, read: readMode(stale) }));
     const entry = identity === undefined ? stored : await decryptEntry(identity, key, stored);
-    if (entry.value !== stored.value) findingPrinter('get')(standardOutputCheck()([key]));
+    if (entry.value !== stored.value) assertPrivateOutput([key]);
     if (json && !printsReply) await print(JSON.stringify(entry));
     const base = entry.value === null ? await findBaseWith(key, { rev, stale }, context) : undefined;
     if (base !== undefined) {

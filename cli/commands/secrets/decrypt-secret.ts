@@ -2,7 +2,7 @@
 
 import { hasCode } from '../../../client/errors.ts';
 import { decryptToken, tokenPartsOf } from '../../../client/tooling/apply/tokens.ts';
-import { standardOutputCheck } from '../../files/readable-file.ts';
+import { assertPrivateOutput } from '../../files/readable-file.ts';
 import { readSourceOf } from '../../manifest/layer-files.ts';
 import { Problems } from '../../manifest/problems.ts';
 import { describeFault } from '../../manifest/secret-faults.ts';
@@ -11,7 +11,6 @@ import { identityOptionOf } from '../../options/identity.ts';
 import { reportNoResult } from '../../program/command-context.ts';
 import { UsageError } from '../../program/command-spec.ts';
 import { print, write } from '../../program/output.ts';
-import { findingPrinter } from '../../program/warnings.ts';
 import type { SecretsInvocation } from './flags.ts';
 import { resolveSecretKey } from './secret-key.ts';
 
@@ -39,7 +38,7 @@ export async function decryptSecret(invocation: SecretsInvocation): Promise<numb
   });
   if (secret === undefined)
     throw new UsageError(`${location}: ${describeFault(layer, { key, code: 'damaged' })}`);
-  findingPrinter(COMMAND)(standardOutputCheck()([key]));
+  assertPrivateOutput([key]);
   if (invocation.flags.json) await print(JSON.stringify({ secret }));
   // Only a single line gets a newline, which `secrets encrypt` would drop again.
   else await write(/[\r\n]/.test(secret) ? secret : `${secret}\n`);

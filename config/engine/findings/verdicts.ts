@@ -81,7 +81,6 @@ export const VERDICTS: Readonly<Record<(PlanFinding | ReadFinding)['code'], Verd
   'stale-properties': 'warn',
   'unlike-source': 'warn',
   'not-decrypted': 'warn',
-  'readable-file': 'warn',
   'guessed-number': 'warn',
   'switch-as-text': 'warn',
   'binary-value': 'warn',

@@ -5,8 +5,6 @@ import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 export type ReadFinding =
   /** `get` or a cache without an identity returns these values as ciphertext. */
   | { readonly code: 'not-decrypted'; readonly keys: readonly string[] }
-  /** The plain texts of these keys were written to standard output, which is a new file that all users can read. */
-  | { readonly code: 'readable-file'; readonly keys: readonly string[] }
   /** These texts are written as numbers without being known to be numbers, and would lose digits. */
   | { readonly code: 'guessed-number'; readonly keys: readonly string[] }
   /** These keys stand for booleans, but have words such as `False` or `off`, which JSON and YAML have as text. */
@@ -33,8 +31,6 @@ export const READ_DESCRIBERS: Describers<ReadFinding> = {
     const remedy = audience === 'library' ? 'connect with the option identity' : 'pass --identity';
     return `ciphertext is used as the value of ${listKeys(keys)}; to decrypt it, ${remedy}`;
   },
-  'readable-file': ({ keys }) =>
-    `other users can read the decrypted ${listKeys(keys)} in the output file; run chmod go-rwx on it, or set umask 077 first`,
   'guessed-number': ({ keys }) =>
     `the value of ${listKeys(keys)} is written as a number, whose spelling parsers change; if it is a string, import it in quotes, or say so in a schema`,
   'switch-as-text': ({ keys }) =>
