@@ -9,31 +9,36 @@ export interface ConsoleApi {
   health(request: object): Promise<Health>;
   entry(request: { key: string; reveal: boolean }): Promise<EntryView>;
   rules(request: { key: string }): Promise<KeyRules>;
+  /** The text with which an override of an inherited value starts. Empty for a masked one. */
+  inheritedValue(request: { key: string }): Promise<{ value: string }>;
   children(request: { prefix: string }): Promise<Children>;
-  /** The prefix that a layer inherits from. */
-  base(request: { prefix: string }): Promise<{ base: string | undefined }>;
+  /** The layer around a key or a prefix, over its bases, lowest first. Empty unless that layer has a base. */
+  chain(request: { path: string }): Promise<{ chain: readonly string[] }>;
+  /** What applications get. Unless `text` is empty, only the values that have it in their path or their text. */
+  environment(request: Target & { text: string }): Promise<EnvironmentView>;
   search(request: { prefix: string; text: string }): Promise<SearchResult>;
   document(request: DocumentName): Promise<DocumentView>;
-  history(request: Target & { limit: number }): Promise<History>;
+  history(request: Selection & { limit: number }): Promise<History>;
   historyDiff(request: { key: string; rev: number; reveal: boolean }): Promise<Diff>;
   /** Converts the bytes of a file to a value. */
   encodeFile(request: { base64: string }): Promise<{ value: string }>;
   /** Describes what `save` would do, without writing. */
   review(request: Edit & { reveal: boolean }): Promise<Review>;
   save(request: Edit & { keepLease: boolean; message: string }): Promise<{ rev: number }>;
-  reviewRemoval(request: { key: string }): Promise<{ warnings: readonly string[] }>;
+  reviewRemoval(request: { key: string }): Promise<Pick<Review, 'warnings' | 'rejections'>>;
   remove(request: { key: string; mod: number; message: string }): Promise<{ rev: number }>;
 
   compare(request: Sides): Promise<Comparison>;
   compareValues(request: Sides & { path: string; reveal: boolean }): Promise<Diff>;
 
-  planRollback(request: Target & { rev: number }): Promise<PlanPreview>;
+  planRollback(request: RollbackStep & { rev: number }): Promise<PlanPreview>;
   /** `exclude` has patterns, separated by commas. */
   planPromote(request: {
     source: string;
     target: string;
     exclude: string;
     prune: boolean;
+    isAlone?: boolean;
   }): Promise<PlanPreview>;
   planDocument(request: DocumentEdit): Promise<PlanPreview>;
   planDiff(request: { plan: string; key: string; reveal: boolean }): Promise<Diff>;
@@ -52,6 +57,23 @@ export interface Target {
   readonly isPrefix: boolean;
 }
 
+/** A target in its environment. With `isAlone`, its stored keys, like a name that begins with `only:`. */
+export interface Selection extends Target {
+  readonly isAlone?: boolean;
+}
+
+export interface RollbackStep extends Selection {
+  readonly includesEncrypted?: boolean;
+}
+
+/** How to go on after a plan was refused because of other layers. */
+export interface Choices {
+  /** The rollbacks that give applications their earlier values. The steps of each are run in order. */
+  readonly ways: readonly (readonly RollbackStep[])[];
+  /** Whether the same request would do something with `isAlone`. */
+  readonly worksAlone: boolean;
+}
+
 /** A new value. `mod` is the mod revision that the edit is based on, or 0 for a new key. */
 export interface Edit {
   readonly key: string;
@@ -64,6 +86,7 @@ export interface ApiFailure {
   readonly code: string;
   readonly message: string;
   readonly definite: boolean;
+  readonly choices?: Choices | undefined;
 }
 
 export interface Session {
@@ -152,19 +175,50 @@ export interface Child extends Target {
   readonly isLeased: boolean;
 }
 
-export interface SearchResult {
+export interface EnvironmentView extends Skipped {
+  readonly values: readonly EnvironmentValue[];
+  readonly hasMore: boolean;
+}
+
+export interface EnvironmentValue extends LayerValue {
+  /** Relative to the target. A selected key has its last segment. */
+  readonly path: string;
+  /** The key that holds it in the layer that is shown, or that would override it. */
+  readonly key: string;
+  readonly isLeased: boolean;
+  /** What applications would get from the bases, if the layer has its own value. */
+  readonly overridden?: LayerValue | undefined;
+  readonly match?: Excerpt | undefined;
+}
+
+export interface LayerValue {
+  readonly layer: string;
+  /** The stored key that holds it. A null or an empty object may have none. */
+  readonly storedKey: string | undefined;
+  /** The start of the value; null if it is masked. */
+  readonly preview: string | null;
+  readonly isEncrypted: boolean;
+}
+
+export interface SearchResult extends Skipped {
   readonly matches: readonly Match[];
   readonly hasMore: boolean;
-  /** The numbers of values that were not searched. Each value counts once. */
+}
+
+/** The numbers of values that were not searched. Each value counts once. */
+export interface Skipped {
   readonly maskedValues: number;
   readonly encryptedValues: number;
   readonly binaryValues: number;
 }
 
-/** The first occurrence of a text in a value, with its surroundings. */
-export interface Match {
+export interface Match extends Excerpt {
   readonly key: string;
   readonly isLeased: boolean;
+}
+
+/** The first occurrence of a text in a value, with its surroundings. */
+export interface Excerpt {
   readonly before: string;
   readonly text: string;
   readonly after: string;
@@ -239,7 +293,7 @@ export interface Review {
   readonly rejections: readonly string[];
 }
 
-/** The two prefixes of a comparison, each at a revision. 0 stands for the present. */
+/** The two prefixes of a comparison, each at a revision. 0 stands for the present. A prefix may begin with `only:`. */
 export interface Sides {
   readonly from: string;
   readonly fromRev: number;
@@ -250,6 +304,8 @@ export interface Sides {
 export interface Comparison {
   /** The prefixes and revisions that were read. */
   readonly sides: Sides;
+  /** The layers of both sides, if environments were compared. Otherwise it is empty. */
+  readonly layers: readonly string[];
   /** The keys of these changes are relative to the prefixes. */
   readonly changes: readonly KeyChange[];
   /** The number of further keys that differ, without outlines. */

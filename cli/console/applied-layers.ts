@@ -8,7 +8,7 @@ import {
 } from '../../client/tooling/apply/applied-layers.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 import { loadJsonParser } from '../formats/settings.ts';
-import { previewWrites, type Writes } from './prefix-texts.ts';
+import type { Writes } from './prefix-texts.ts';
 
 const SHORT_COMMIT_CHARS = 7;
 const ADVICE = 'Make this change in the file too, or the next deployment will stop at it.';
@@ -24,9 +24,8 @@ export async function applyWarningsOf(client: Client, writes: Writes): Promise<s
   const warnings: string[] = [];
   for (const layer of await findAppliedLayers(client, [...writes.keys()])) {
     // A user who may read only a part of the layer is always warned.
-    const texts = await previewWrites(client, layer.prefix, writes).catch(ignoring('DENIED'));
-    if (texts === undefined || causesDrift(layer, texts, await loadJsonParser()))
-      warnings.push(`${describeSource(layer)} ${ADVICE}`);
+    const drifts = await causesDrift(client, layer, writes, await loadJsonParser()).catch(ignoring('DENIED'));
+    if (drifts ?? true) warnings.push(`${describeSource(layer)} ${ADVICE}`);
   }
   return warnings;
 }

@@ -1,8 +1,13 @@
 import type { Client } from '../../client/client.ts';
 import { compareStates } from '../../client/keys/diff.ts';
+import { type Environment, findLayer, readEnvironment } from '../../client/tooling/read/environment.ts';
 import { loadStateAt } from '../../client/tooling/read/states.ts';
+import { ONLY_MARK, parseOnly } from '../../client/views/layer-names.ts';
 import { isBaseKey } from '../../config/document/base.ts';
+import { rejectRequest } from '../../src/wire/errors.ts';
+import { loadJsonParser } from '../formats/settings.ts';
 import { keyPrefix } from '../options/prefix.ts';
+import { compareShownMembers, differenceOf, withTypes } from '../review/members.ts';
 import { describeOutlines, unchanged } from '../review/outline-diff.ts';
 import type { Comparison, Diff, Sides } from './api.ts';
 import { diffOf, listedDiffs, type ValueChange } from './diffs.ts';
@@ -10,15 +15,67 @@ import { readMasking } from './masks.ts';
 
 const MAX_LISTED_DIFFERENCES = 1_000;
 
-/** `client.diff` is not used, because it cannot compare two past revisions. */
+/** Compares environments if either side is in a layer with a base, and otherwise stored keys. */
 export async function compare(client: Client, request: Sides): Promise<Comparison> {
-  const [from, to] = [keyPrefix(request.from), keyPrefix(request.to)];
+  const [from, to] = [request.from, request.to].map(name => {
+    const { prefix, isAlone } = parseOnly(name);
+    return (isAlone ? ONLY_MARK : '') + keyPrefix(prefix);
+  }) as [string, string];
+  const sides = { ...request, from, to };
+  const environments = await readEnvironments(client, sides);
+  return environments === undefined
+    ? compareKeys(client, sides)
+    : compareMembers(client, sides, environments);
+}
+
+/** Undefined if neither side has a base to read. */
+async function readEnvironments(
+  client: Client,
+  { from, fromRev, to, toRev }: Sides,
+): Promise<[Environment, Environment] | undefined> {
+  const queryOf = async (name: string, rev: number) => {
+    const [{ prefix, isAlone }, when] = [parseOnly(name), rev || undefined];
+    return { keys: prefix, when, layer: isAlone ? undefined : await findLayer(client, prefix, when) };
+  };
+  const [before, after] = await Promise.all([queryOf(from, fromRev), queryOf(to, toRev)]);
+  if (before.layer === undefined && after.layer === undefined) return undefined;
+  const parseJson = await loadJsonParser();
+  return Promise.all([
+    readEnvironment(client, { ...before, parseJson }),
+    readEnvironment(client, { ...after, parseJson }),
+  ]);
+}
+
+async function compareMembers(
+  client: Client,
+  sides: Sides,
+  [before, after]: readonly [Environment, Environment],
+): Promise<Comparison> {
+  const differences = await compareShownMembers(client, before, after);
+  const listedDiff = listedDiffs();
+  const changes = differences.slice(0, MAX_LISTED_DIFFERENCES).map(change => {
+    const difference = withTypes(differenceOf(change), change);
+    return { key: change.path, type: difference.type, diff: listedDiff(difference, change.isMasked) };
+  });
+  return {
+    sides: { ...sides, fromRev: before.rev, toRev: after.rev },
+    layers: [...new Set([...before.chain, ...after.chain])],
+    changes,
+    omittedChanges: differences.length - changes.length,
+    leasedKeys: new Set([...before.leased, ...after.leased]).size,
+    isEmpty: before.members.size === 0 && after.members.size === 0,
+  };
+}
+
+/** `client.diff` is not used, because it cannot compare two past revisions. */
+async function compareKeys(client: Client, request: Sides): Promise<Comparison> {
+  const { from, to } = withoutMarks(request);
   const before = await loadStateAt(client, from, from, request.fromRev);
   const after = await loadStateAt(client, to, to, request.toRev);
   const { leased, ...diff } = compareStates(before, after);
   // A promotion leaves the base of its target alone, so that difference would never go away.
   const differences = diff.differences.filter(({ path }) => from === to || !isBaseKey(path));
-  const sides = { from, fromRev: before.rev, to, toRev: after.rev };
+  const sides = { ...request, fromRev: before.rev, toRev: after.rev };
   const isMasked = await maskingOf(client, sides);
   const listedDiff = listedDiffs();
   const outlines = await describeOutlines(new Map(differences.map(change => [change.path, change])), {
@@ -33,6 +90,7 @@ export async function compare(client: Client, request: Sides): Promise<Compariso
   }));
   return {
     sides,
+    layers: [],
     changes,
     omittedChanges: differences.slice(changes.length).filter(({ path }) => !outlines.has(path)).length,
     leasedKeys: leased.length,
@@ -47,17 +105,31 @@ export async function compareValues(
   path: string,
   reveal: boolean,
 ): Promise<Diff> {
+  const environments = await readEnvironments(client, sides);
+  if (environments !== undefined) {
+    const changes = await compareShownMembers(client, ...environments, reveal);
+    const change =
+      changes.find(other => other.path === path) ??
+      rejectRequest('BAD_REQUEST', 'the two sides do not differ at this path');
+    return diffOf(withTypes(differenceOf(change), change), change.isMasked);
+  }
+  const { from, to } = withoutMarks(sides);
   const valueAt = async (key: string, rev: number) =>
     (await loadStateAt(client, { key }, key, rev)).entries.get('')?.value ?? null;
   const change = {
-    before: await valueAt(sides.from + path, sides.fromRev),
-    after: await valueAt(sides.to + path, sides.toRev),
+    before: await valueAt(from + path, sides.fromRev),
+    after: await valueAt(to + path, sides.toRev),
   };
   return diffOf(change, !reveal && (await maskingOf(client, sides))(path, change));
 }
 
+function withoutMarks({ from, to }: Sides): Pick<Sides, 'from' | 'to'> {
+  return { from: parseOnly(from).prefix, to: parseOnly(to).prefix };
+}
+
 /** Masks both values if a policy marks the key as sensitive on either side. */
-async function maskingOf(client: Client, { from, to }: Sides) {
+async function maskingOf(client: Client, sides: Sides) {
+  const { from, to } = withoutMarks(sides);
   const isMasked = await readMasking(client, [from, to]);
   return (path: string, { before, after }: ValueChange) =>
     [from, to].some(prefix => isMasked(prefix + path, before, after));

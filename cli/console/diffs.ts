@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { decodeBinaryValue } from '../../src/wire/binary-value.ts';
+import { truncateText } from '../../src/wire/text.ts';
 import { diffLines } from '../review/line-diff.ts';
 import type { Diff, DiffLine } from './api.ts';
 
@@ -10,6 +11,7 @@ export interface ValueChange {
   readonly after: string | null;
 }
 
+const MAX_PREVIEW_CHARS = 200;
 const MAX_DIFF_LINES = 5_000;
 /** In a list of changes, a change with more characters than this is sent without its diff. */
 const MAX_LISTED_CHANGE_CHARS = 8_000;
@@ -45,11 +47,16 @@ export function listedDiffs(): typeof diffOf {
 }
 
 /** Returns text unchanged, and describes binary data by its size and hash, so that a diff shows any change. */
-export function displayValue(value: string): string {
+function displayValue(value: string): string {
   const bytes = decodeBinaryValue(value);
   if (typeof bytes === 'string') return value;
   const digest = createHash('sha256').update(bytes).digest('hex').slice(0, 12);
   return `(binary data, ${bytes.length} bytes, SHA-256 ${digest}…)`;
+}
+
+/** The start of a value, on one line. */
+export function previewOf(value: string): string {
+  return truncateText(displayValue(value), MAX_PREVIEW_CHARS).replace(/\r?\n\s*/g, ' ');
 }
 
 function linesOf({ before, after }: ValueChange): DiffLine[] {

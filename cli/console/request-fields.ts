@@ -5,9 +5,12 @@ import { UsageError } from '../program/command-spec.ts';
 import type { ConsoleApi } from './api.ts';
 
 type TypeName<Value> = Value extends string ? 'string' : Value extends number ? 'integer' : 'boolean';
-type FieldsOf<Request> = { readonly [Name in keyof Request]: TypeName<Request[Name]> };
+type FieldsOf<Request> = {
+  readonly [Name in keyof Request]-?: undefined extends Request[Name] ? 'flag' : TypeName<Request[Name]>;
+};
 
 const TARGET = { path: 'string', isPrefix: 'boolean' } as const;
+const SELECTION = { ...TARGET, isAlone: 'flag' } as const;
 const EDIT = { key: 'string', value: 'string', mod: 'integer' } as const;
 const DOCUMENT = { prefix: 'string', format: 'string' } as const;
 const SIDES = { from: 'string', fromRev: 'integer', to: 'string', toRev: 'integer' } as const;
@@ -21,17 +24,19 @@ const POLICY_EDIT = {
   schema: 'string',
 } as const;
 
-/** All fields are required: a write without its `mod` must not become unconditional. */
+/** All fields but a `flag` are required: a write without its `mod` must not become unconditional. */
 const REQUEST_FIELDS: { readonly [Name in keyof ConsoleApi]: FieldsOf<Parameters<ConsoleApi[Name]>[0]> } = {
   session: {},
   health: {},
   entry: { key: 'string', reveal: 'boolean' },
   rules: { key: 'string' },
   children: { prefix: 'string' },
-  base: { prefix: 'string' },
+  chain: { path: 'string' },
+  environment: { ...TARGET, text: 'string' },
+  inheritedValue: { key: 'string' },
   search: { prefix: 'string', text: 'string' },
   document: DOCUMENT,
-  history: { ...TARGET, limit: 'integer' },
+  history: { ...SELECTION, limit: 'integer' },
   historyDiff: { key: 'string', rev: 'integer', reveal: 'boolean' },
   encodeFile: { base64: 'string' },
   review: { ...EDIT, reveal: 'boolean' },
@@ -40,8 +45,8 @@ const REQUEST_FIELDS: { readonly [Name in keyof ConsoleApi]: FieldsOf<Parameters
   remove: { key: 'string', mod: 'integer', message: 'string' },
   compare: SIDES,
   compareValues: { ...SIDES, path: 'string', reveal: 'boolean' },
-  planRollback: { ...TARGET, rev: 'integer' },
-  planPromote: { source: 'string', target: 'string', exclude: 'string', prune: 'boolean' },
+  planRollback: { ...SELECTION, includesEncrypted: 'flag', rev: 'integer' },
+  planPromote: { source: 'string', target: 'string', exclude: 'string', prune: 'boolean', isAlone: 'flag' },
   planDocument: { ...DOCUMENT, version: 'string', text: 'string' },
   planDiff: PLANNED_KEY,
   applyPlan: CONFIRMATION,
@@ -60,12 +65,15 @@ export function parseRequest(method: keyof ConsoleApi, body: string): object {
   if (json === undefined) rejectRequest('BAD_JSON', 'the request is not valid JSON');
   const request: Record<string, unknown> = { ...json };
   for (const [name, type] of Object.entries(REQUEST_FIELDS[method])) {
-    const value = request[name];
-    const isValid =
-      type === 'integer' ? Number.isSafeInteger(value) && Number(value) >= 0 : typeof value === type;
-    if (!isValid) rejectRequest('BAD_REQUEST', `${method} needs the ${type} field "${name}"`);
+    if (!hasType(request[name], type))
+      rejectRequest('BAD_REQUEST', `${method} needs the ${type} field "${name}"`);
   }
   return request;
+}
+
+function hasType(value: unknown, type: string): boolean {
+  if (type === 'flag') return value === undefined || typeof value === 'boolean';
+  return type === 'integer' ? Number.isSafeInteger(value) && Number(value) >= 0 : typeof value === type;
 }
 
 /** Parses a field with patterns as the command line does. `label` names it in an error. */

@@ -10,6 +10,7 @@ import { RaftlineError, rejectRequest } from '../../src/wire/errors.ts';
 import { PACKAGE } from '../../src/wire/version.ts';
 import type { ApiFailure, ConsoleApi, KeyFeedEvent } from './api.ts';
 import { createBackend } from './backend.ts';
+import { RefusalWithChoices } from './copies.ts';
 import { feedKeys } from './key-feed.ts';
 import { isApiMethod, parseRequest } from './request-fields.ts';
 
@@ -157,9 +158,9 @@ function sendJson(response: ServerResponse, status: number, body: unknown): void
 
 /** Leaves out the details of an error, which could contain a value. */
 function failureOf(error: unknown): ApiFailure {
-  if (error instanceof RaftlineError)
-    return { code: error.code, message: error.message, definite: error.definite };
-  return { code: 'INTERNAL', message: String(error), definite: false };
+  if (!(error instanceof RaftlineError)) return { code: 'INTERNAL', message: String(error), definite: false };
+  const { code, message, definite } = error;
+  return { code, message, definite, ...(error instanceof RefusalWithChoices && { choices: error.choices }) };
 }
 
 function statusOf(error: unknown): number {

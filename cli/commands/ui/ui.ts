@@ -14,6 +14,8 @@ export const ui = clientCommand({
 command, so anyone on this machine who has the URL has your permissions. The token in the URL is new at each start. Give the
 addresses of several nodes, so that the console can fail over.
 
+The console reads the environment: the pages of a layer include what it inherits from its bases.
+
   raftline ui --address 10.0.0.1:7001,10.0.0.2:7001 --user ann --cluster-name production`,
   flags: {
     port: { type: 'integer', value: 'N', about: 'the port to listen on (default: any free port)' },

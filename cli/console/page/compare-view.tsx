@@ -1,25 +1,27 @@
 import { useMemo, useState } from 'preact/hooks';
-import type { Comparison, Sides } from '../api.ts';
+import { parseOnly } from '../../../client/views/layer-names.ts';
+import type { Comparison, KeyChange, Selection, Sides } from '../api.ts';
 import type { KeyTree } from '../key-tree.ts';
 import { isCovered, useConsole } from './context.ts';
 import { countChanges, KeyChangeView } from './diff-view.tsx';
 import { useQuery } from './hooks.ts';
-import { useFullReload } from './live-keys.ts';
+import { prefixTargets, useLiveReload } from './live-keys.ts';
 import { ErrorNotice, formatCount, Pending, PrefixName } from './parts.tsx';
 import { Promotion } from './promotion.tsx';
 import { call } from './requests.ts';
-import { type Baseline, linkTo, linkToComparison } from './routes.ts';
+import { type Baseline, linkTo, linkToComparison, nameOf } from './routes.ts';
 
 const MAX_SUGGESTIONS = 50;
 
 interface CompareViewProps {
-  readonly prefix: string;
+  readonly target: Selection;
   readonly baseline: Baseline | undefined;
   readonly tree: KeyTree | undefined;
 }
 
-/** How a prefix differs from another one, or from its past. The diff is what a promotion to the other would write. */
-export function CompareView({ prefix, baseline, tree }: CompareViewProps) {
+/** How a prefix differs from another one, or from its past. A layer is compared with all that it inherits. */
+export function CompareView({ target, baseline, tree }: CompareViewProps) {
+  const [prefix, name] = [target.path, nameOf(target)];
   const { readable } = useConsole().session;
   const [base, setBase] = useState(baseline?.base ?? '');
   const [rev, setRev] = useState(String(baseline?.rev || ''));
@@ -33,9 +35,9 @@ export function CompareView({ prefix, baseline, tree }: CompareViewProps) {
   }, [tree, prefix]);
   const submit = (event: Event) => {
     event.preventDefault();
-    const link = linkToComparison(prefix, {
+    const link = linkToComparison(name, {
       rev: Number(rev),
-      base: base || prefix,
+      base: base || name,
       baseRev: Number(baseRev),
     });
     if (link === location.hash) setAttempt(attempt + 1);
@@ -47,7 +49,7 @@ export function CompareView({ prefix, baseline, tree }: CompareViewProps) {
         <div class="side">
           <label class="field grow">
             Compare
-            <input class="key-name" readOnly value={prefix} placeholder="all keys" />
+            <input class="key-name" readOnly value={name} placeholder="all keys" />
           </label>
           <RevisionField label="at revision" value={rev} onChange={setRev} />
         </div>
@@ -83,7 +85,7 @@ export function CompareView({ prefix, baseline, tree }: CompareViewProps) {
       ) : (
         <Result
           key={attempt}
-          request={{ from: baseline.base, fromRev: baseline.baseRev, to: prefix, toRev: baseline.rev }}
+          request={{ from: baseline.base, fromRev: baseline.baseRev, to: name, toRev: baseline.rev }}
         />
       )}
     </>
@@ -117,13 +119,22 @@ function RevisionField({
 
 function Result({ request }: { request: Sides }) {
   const { session } = useConsole();
-  const { data, error, reload } = useQuery('compare', request);
-  useFullReload(reload);
+  const query = useQuery('compare', request);
+  const { data, error } = query;
+  // A plain prefix may be too large to read again after each change, and a failed comparison is not retried.
+  const layers = request.fromRev === 0 || request.toRev === 0 ? (data?.layers ?? []) : [];
+  useLiveReload({ ...query, error: undefined }, ...prefixTargets(layers));
   if (data === undefined) return <Pending error={error} />;
   const { sides, changes, omittedChanges } = data;
   const { from, fromRev, to, toRev } = sides;
   const isPresent = request.fromRev === 0 && request.toRev === 0;
-  const canPromote = isPresent && from !== to && isCovered(session.writable, from);
+  const [target, source] = [parseOnly(from), parseOnly(to)];
+  const canPromote =
+    isPresent && target.prefix !== source.prefix && isCovered(session.writable, target.prefix);
+  const linkOf = ({ type, key }: KeyChange) => {
+    const { prefix, isAlone } = type === 'removed' ? target : source;
+    return linkTo({ path: prefix + key, isPrefix: false, isAlone });
+  };
   return (
     <>
       <ErrorNotice error={error} />
@@ -143,12 +154,19 @@ function Result({ request }: { request: Sides }) {
       <p class={changes.length === 0 ? 'placeholder' : undefined} role="status">
         {summarise(data)}
       </p>
-      {canPromote && <Promotion source={to} target={from} hasDifferences={changes.length > 0} />}
+      {canPromote && (
+        <Promotion
+          source={source.prefix}
+          target={target.prefix}
+          isAlone={source.isAlone}
+          hasDifferences={changes.length > 0}
+        />
+      )}
       {changes.map(change => (
         <KeyChangeView
           key={`${fromRev} ${toRev} ${change.key}`}
           change={change}
-          href={linkTo({ path: (change.type === 'removed' ? from : to) + change.key, isPrefix: false })}
+          href={linkOf(change)}
           load={reveal => call('compareValues', { ...sides, path: change.key, reveal })}
         />
       ))}

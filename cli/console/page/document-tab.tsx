@@ -8,7 +8,7 @@ import { useFullReload, useLiveReload } from './live-keys.ts';
 import { ErrorNotice, formatCount, Notice, Pending, PrefixName } from './parts.tsx';
 import { PlanDialog } from './plan-dialog.tsx';
 import { call } from './requests.ts';
-import { linkTo } from './routes.ts';
+import { linkTo, nameOf } from './routes.ts';
 import { ValueField } from './value-field.tsx';
 
 const FORMATS = ['yaml', 'json'];
@@ -19,7 +19,7 @@ interface DocumentDraft extends DocumentEdit {
 }
 
 /** All keys of a prefix as one text. It follows the store until the user types; from then on, a change is a conflict. */
-export function DocumentTab({ prefix }: { prefix: string }) {
+export function DocumentTab({ prefix, hasBase }: { prefix: string; hasBase: boolean }) {
   const { session } = useConsole();
   const { draft, setDraft, clearSubmitted } = useDraft<DocumentDraft>(`document ${prefix}`);
   const [chosenFormat, setFormat] = useState(draft?.format ?? 'yaml');
@@ -58,6 +58,12 @@ export function DocumentTab({ prefix }: { prefix: string }) {
   return (
     <>
       <ErrorNotice error={query.error} />
+      {hasBase && (
+        <p class="rules">
+          This document has the layer's own keys, and saving it changes only those. It leaves out the values
+          that applications inherit.
+        </p>
+      )}
       {stored.keysBelowSlash > 0 && (
         <Notice tone="warning">
           Keys that start with <code>/</code> have their own document, and saving this one does not change
@@ -127,11 +133,12 @@ export function DocumentTab({ prefix }: { prefix: string }) {
 }
 
 function ChangesSince({ prefix, rev }: { prefix: string; rev: number }) {
+  const name = nameOf({ path: prefix, isAlone: true });
   // An empty store is at revision 0, but to `compare` 0 means the present, so use at least 1.
   const { data, error, reload } = useQuery('compare', {
-    from: prefix,
+    from: name,
     fromRev: Math.max(1, rev),
-    to: prefix,
+    to: name,
     toRev: 0,
   });
   useFullReload(reload);

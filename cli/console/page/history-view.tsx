@@ -1,25 +1,25 @@
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { formatExactLocalTime } from '../../../src/text/time.ts';
-import type { HistoryEntry, Target } from '../api.ts';
+import type { HistoryEntry, Selection } from '../api.ts';
 import { isCovered, useConsole } from './context.ts';
 import { DiffView, KeyChangeView } from './diff-view.tsx';
 import { useQuery } from './hooks.ts';
-import { useLiveReload } from './live-keys.ts';
+import { prefixTargets, useLiveReload } from './live-keys.ts';
 import { ErrorNotice, Paragraph, Pending } from './parts.tsx';
 import { call } from './requests.ts';
 import { RollbackDialog } from './rollback-dialog.tsx';
-import { linkTo, linkToComparison } from './routes.ts';
+import { linkTo, linkToComparison, nameOf } from './routes.ts';
 
 const PAGE_SIZE = 50;
 
-export function HistoryView({ target }: { target: Target }) {
+export function HistoryView({ target, chain }: { target: Selection; chain: readonly string[] }) {
   const { session } = useConsole();
   const canRollBack = isCovered(session.writable, target.path);
   const [limit, setLimit] = useState(PAGE_SIZE);
   const [rollbackRev, setRollbackRev] = useState<number>();
   const query = useQuery('history', { ...target, limit }, target.path);
-  useLiveReload(query, target);
+  useLiveReload(query, target, ...prefixTargets(chain));
   if (query.data === undefined) return <Pending error={query.error} />;
   const { entries, hasMore } = query.data;
   const rollbackButton = (rev: number) =>
@@ -29,10 +29,12 @@ export function HistoryView({ target }: { target: Target }) {
         Roll back to {rev}…
       </button>
     );
+  const name = nameOf(target);
+  const showsKeys = target.isPrefix || entries.some(({ key }) => key !== target.path);
   const actionsOf = (rev: number) => (
     <span class="actions">
       {target.isPrefix && rev !== entries[0]?.rev && (
-        <a href={linkToComparison(target.path, { rev: 0, base: target.path, baseRev: rev })}>Changes since</a>
+        <a href={linkToComparison(name, { rev: 0, base: name, baseRev: rev })}>Changes since</a>
       )}
       {rollbackButton(rev)}
     </span>
@@ -42,7 +44,7 @@ export function HistoryView({ target }: { target: Target }) {
     <>
       <ErrorNotice error={query.error} />
       {oldest === undefined && <p class="placeholder">The retained history has no changes here.</p>}
-      <ChangeList entries={entries} showsKeys={target.isPrefix} actionsOf={actionsOf} />
+      <ChangeList entries={entries} showsKeys={showsKeys} actionsOf={actionsOf} />
       {oldest !== undefined && (
         <div class="actions">
           {hasMore ? (

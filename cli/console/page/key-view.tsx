@@ -6,13 +6,22 @@ import { ChangeList } from './history-view.tsx';
 import { useQuery } from './hooks.ts';
 import { KeyRulesView } from './key-rules-view.tsx';
 import { invalidate, useLiveReload } from './live-keys.ts';
-import { ErrorNotice, KeyName, Notice, Pending, Remarks, secrecyOf, WriteDialog } from './parts.tsx';
+import {
+  ErrorNotice,
+  KeyName,
+  Notice,
+  Pending,
+  Rejections,
+  Remarks,
+  secrecyOf,
+  WriteDialog,
+} from './parts.tsx';
 import { call } from './requests.ts';
 import { SaveDialog } from './save-dialog.tsx';
 import { ValueField } from './value-field.tsx';
 
 /** The value of a key. It follows the store until the user types; from then on, a change in the store is a conflict. */
-export function KeyView({ path }: { path: string }) {
+export function KeyView({ path, hasBase }: { path: string; hasBase: boolean }) {
   const { session, drafts, setDraft, clearSubmittedDraft } = useConsole();
   const [reveal, setReveal] = useState(false);
   const query = useQuery('entry', { key: path, reveal }, path);
@@ -40,6 +49,7 @@ export function KeyView({ path }: { path: string }) {
         ? undefined
         : { ...(draft ?? { mod: stored.mod, lease: entry.lease }), value: text },
     );
+  const absence = hasBase ? 'The layer stores no key with this name.' : 'This key does not exist.';
   const review = () => canSave && setEditToSave({ key: path, value: draft.value, mod: draft.mod });
 
   return (
@@ -52,9 +62,7 @@ export function KeyView({ path }: { path: string }) {
         <Conflict path={path} draft={draft} currentMod={stored.mod} />
       )}
       {value === null ? (
-        <p class="placeholder">
-          {exists ? `This value is ${secrecyOf(entry).toLowerCase()}.` : 'This key does not exist.'}
-        </p>
+        <p class="placeholder">{exists ? `This value is ${secrecyOf(entry).toLowerCase()}.` : absence}</p>
       ) : (
         <ValueField
           path={path}
@@ -133,7 +141,7 @@ function Facts({ entry, canWrite }: { entry: EntryView; canWrite: boolean }) {
 function Conflict({ path, draft, currentMod }: { path: string; draft: Draft; currentMod: number }) {
   const { setDraft } = useConsole();
   const target = { path, isPrefix: false };
-  const history = useQuery('history', { ...target, limit: 5 });
+  const history = useQuery('history', { ...target, isAlone: true, limit: 5 });
   useLiveReload(history, target);
   return (
     <Notice tone="warning">
@@ -177,7 +185,7 @@ function DeleteDialog({ path, mod, onClose }: DeleteDialogProps) {
       }
       action="Delete"
       isDestructive
-      canWrite={review !== undefined}
+      canWrite={review?.rejections.length === 0}
       conflictMessage="Someone else has changed this key."
       write={write}
       onClose={onClose}
@@ -185,7 +193,10 @@ function DeleteDialog({ path, mod, onClose }: DeleteDialogProps) {
       {review === undefined ? (
         <Pending error={error} />
       ) : (
-        <Remarks tone="warning" remarks={review.warnings} />
+        <>
+          <Rejections reasons={review.rejections} />
+          <Remarks tone="warning" remarks={review.warnings ?? []} />
+        </>
       )}
       <p>The key can be restored for as long as the cluster retains its history.</p>
     </WriteDialog>

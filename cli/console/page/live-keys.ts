@@ -18,16 +18,22 @@ export function invalidate(keys?: readonly string[]): void {
   for (const listener of listeners) listener(keys);
 }
 
-/** Reloads a query when its target changes, and until it succeeds. */
-export function useLiveReload({ reload, error }: Query<unknown>, { path, isPrefix }: Target): void {
+/** Reloads a query when one of its targets changes, and until it succeeds. */
+export function useLiveReload({ reload, error }: Query<unknown>, ...targets: readonly Target[]): void {
   useEffect(() => {
+    const isShown = (key: string) =>
+      targets.some(({ path, isPrefix }) => (isPrefix ? hasPrefix(key, path) : key === path));
     const listener = (keys: readonly string[] | undefined) => {
-      if (keys?.some(key => (isPrefix ? hasPrefix(key, path) : key === path)) ?? true) reload();
+      if (keys?.some(isShown) ?? true) reload();
     };
     listeners.add(listener);
     return () => void listeners.delete(listener);
-  }, [reload, path, isPrefix]);
+  }, [reload, JSON.stringify(targets)]);
   useInterval(reload, error === undefined ? undefined : RETRY_INTERVAL_MS);
+}
+
+export function prefixTargets(prefixes: readonly string[]): Target[] {
+  return prefixes.map(path => ({ path, isPrefix: true }));
 }
 
 /** Reloads a costly query not on each change, but only when all keys are invalidated, as by a new policy. */

@@ -14,13 +14,15 @@ interface PlanDialogProps {
   /** `action` labels the button (`Roll back`), and `outcome` reports its success (`Rolled back`). */
   readonly action: string;
   readonly outcome: string;
+  /** Shown above the diff, or below the refusal. */
+  readonly children?: ComponentChildren;
   onApplied?(): void;
   onClose(): void;
 }
 
 /** Shows a change of many keys. The plan is not reloaded, so exactly what the user saw is applied, or nothing. */
 export function PlanDialog(props: PlanDialogProps) {
-  const { preview, title, action, outcome, onApplied, onClose } = props;
+  const { preview, title, action, outcome, children, onApplied, onClose } = props;
   const { announce } = useConsole();
   const { data, error } = preview;
   const { plan = '', changes = [], warnings = [], rejections = [], typeChanges = [] } = data ?? {};
@@ -52,6 +54,7 @@ export function PlanDialog(props: PlanDialogProps) {
           {data.leftAlone !== undefined && ` ${data.leftAlone}.`}
         </p>
       )}
+      {children}
       <Rejections reasons={rejections} />
       <Remarks tone="warning" remarks={warnings} />
       {isValid && (
@@ -70,5 +73,23 @@ export function PlanDialog(props: PlanDialogProps) {
         </p>
       )}
     </WriteDialog>
+  );
+}
+
+interface ChoiceProps {
+  readonly purpose: string;
+  readonly children: ComponentChildren;
+  onChoose(): void;
+}
+
+/** A way on after a refusal. Its button writes nothing, and leads to another diff. */
+export function Choice({ purpose, children, onChoose }: ChoiceProps) {
+  return (
+    <div class="choice">
+      <p>{purpose}:</p>
+      <button type="button" onClick={onChoose}>
+        {children}
+      </button>
+    </div>
   );
 }

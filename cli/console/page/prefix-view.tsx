@@ -1,6 +1,8 @@
 import { useEffect, useState } from 'preact/hooks';
 import { escapeInvisible } from '../../../src/wire/text.ts';
+import type { Selection } from '../api.ts';
 import type { KeyTree } from '../key-tree.ts';
+import { EnvironmentTable } from './environment-table.tsx';
 import { useQuery, useSettled } from './hooks.ts';
 import { useLiveReload } from './live-keys.ts';
 import { ErrorNotice, formatCount, KeyName, KeyTable, Pending, secrecyOf } from './parts.tsx';
@@ -8,14 +10,17 @@ import { linkTo } from './routes.ts';
 import { SearchResults } from './search-results.tsx';
 
 interface PrefixViewProps {
-  readonly prefix: string;
+  readonly target: Selection;
+  /** The layers to merge, lowest first. Empty to show the stored keys. */
+  readonly chain: readonly string[];
   readonly tree: KeyTree | undefined;
 }
 
 /** Lets the back button return to the results. The text may be a secret, so it stays out of the URL. */
 let lastSearch = { prefix: '', text: '' };
 
-export function PrefixView({ prefix, tree }: PrefixViewProps) {
+export function PrefixView({ target, chain, tree }: PrefixViewProps) {
+  const prefix = target.path;
   const [text, setText] = useState(lastSearch.prefix === prefix ? lastSearch.text : '');
   const settledText = useSettled(text);
   useEffect(() => {
@@ -26,15 +31,21 @@ export function PrefixView({ prefix, tree }: PrefixViewProps) {
       <input
         type="search"
         aria-label="Search values"
-        placeholder="Search the values below this prefix"
+        placeholder={
+          chain.length > 0
+            ? 'Search the names and values that applications get'
+            : 'Search the values below this prefix'
+        }
         spellcheck={false}
         autocapitalize="off"
         autocomplete="off"
         value={text}
         onInput={event => setText(event.currentTarget.value)}
       />
-      {settledText === '' ? (
-        <Children prefix={prefix} tree={tree} />
+      {chain.length > 0 ? (
+        <EnvironmentTable target={target} chain={chain} text={settledText} />
+      ) : settledText === '' ? (
+        <Children target={target} tree={tree} />
       ) : (
         <SearchResults prefix={prefix} text={settledText} />
       )}
@@ -43,7 +54,7 @@ export function PrefixView({ prefix, tree }: PrefixViewProps) {
 }
 
 /** The keys and prefixes directly below a prefix. */
-function Children({ prefix, tree }: PrefixViewProps) {
+function Children({ target: { path: prefix, isAlone = false }, tree }: Omit<PrefixViewProps, 'chain'>) {
   const query = useQuery('children', { prefix });
   useLiveReload(query, { path: prefix, isPrefix: true });
   if (query.data === undefined) return <Pending error={query.error} />;
@@ -57,7 +68,7 @@ function Children({ prefix, tree }: PrefixViewProps) {
         {children.map(child => (
           <tr key={child.path}>
             <td>
-              <a href={linkTo(child)}>
+              <a href={linkTo({ ...child, isAlone })}>
                 <KeyName path={child.path.slice(nameStart) || child.path} />
               </a>
             </td>

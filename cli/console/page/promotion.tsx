@@ -3,16 +3,19 @@ import type { ConsoleApi } from '../api.ts';
 import { useQuery } from './hooks.ts';
 import { useKeptState } from './kept-state.ts';
 import { PrefixName } from './parts.tsx';
-import { PlanDialog } from './plan-dialog.tsx';
+import { Choice, PlanDialog } from './plan-dialog.tsx';
+import { nameOf } from './routes.ts';
 
 interface PromotionProps {
   readonly source: string;
   readonly target: string;
+  /** Whether the source was named with `only:`. */
+  readonly isAlone: boolean;
   readonly hasDifferences: boolean;
 }
 
 /** A form with the options of `raftline promote`. Submitting it opens a dialog with the resulting plan. */
-export function Promotion({ source, target, hasDifferences }: PromotionProps) {
+export function Promotion({ source, target, isAlone, hasDifferences }: PromotionProps) {
   const sides = JSON.stringify([source, target]);
   const [exclude, setExclude] = useKeptState(`exclude ${sides}`, '');
   const [prune, setPrune] = useKeptState(`prune ${sides}`, false);
@@ -48,7 +51,10 @@ export function Promotion({ source, target, hasDifferences }: PromotionProps) {
         </form>
       )}
       {isReviewing && (
-        <PromoteDialog request={{ source, target, exclude, prune }} onClose={() => setReviewing(false)} />
+        <PromoteDialog
+          request={{ source, target, exclude, prune, isAlone }}
+          onClose={() => setReviewing(false)}
+        />
       )}
     </>
   );
@@ -61,11 +67,21 @@ function PromoteDialog({
   request: Parameters<ConsoleApi['planPromote']>[0];
   onClose(): void;
 }) {
-  const preview = useQuery('planPromote', request);
+  const [isAlone, setAlone] = useState(request.isAlone ?? false);
+  const preview = useQuery('planPromote', { ...request, isAlone });
   const title = (
     <>
-      Promote <PrefixName prefix={request.source} /> to <PrefixName prefix={request.target} />
+      Promote <PrefixName prefix={nameOf({ path: request.source, isAlone })} /> to{' '}
+      <PrefixName prefix={request.target} />
     </>
   );
-  return <PlanDialog preview={preview} title={title} action="Promote" outcome="Promoted" onClose={onClose} />;
+  return (
+    <PlanDialog preview={preview} title={title} action="Promote" outcome="Promoted" onClose={onClose}>
+      {preview.error?.choices?.worksAlone && (
+        <Choice purpose="To copy the layer's own keys, whatever it inherits" onChoose={() => setAlone(true)}>
+          Promote <PrefixName prefix={nameOf({ path: request.source, isAlone: true })} />…
+        </Choice>
+      )}
+    </PlanDialog>
+  );
 }

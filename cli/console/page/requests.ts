@@ -3,11 +3,13 @@ import type { ApiFailure, ConsoleApi, KeyFeedEvent } from '../api.ts';
 export class ApiError extends Error {
   readonly code: string;
   readonly definite: boolean;
+  readonly choices: ApiFailure['choices'];
 
-  constructor({ code, message, definite }: ApiFailure) {
+  constructor({ code, message, definite, choices }: ApiFailure) {
     super(message);
     this.code = code;
     this.definite = definite;
+    this.choices = choices;
   }
 }
 

@@ -1,10 +1,7 @@
+import { ONLY_MARK, parseOnly } from '../../../client/views/layer-names.ts';
 import { keyFromBytes, keyToBytes } from '../../../src/wire/binary-key.ts';
-import type { Target } from '../api.ts';
-
-/** The tabs that only a prefix has. */
-const PREFIX_TABS = ['document', 'compare', 'policy'] as const;
-
-export type Tab = 'value' | 'history' | (typeof PREFIX_TABS)[number];
+import type { Selection } from '../api.ts';
+import { type Tab, tabsOf } from '../tabs.ts';
 
 /** What a prefix at `rev` is compared with. A revision of 0 stands for the present. */
 export interface Baseline {
@@ -17,30 +14,38 @@ export interface Baseline {
 export type Route =
   | { readonly view: 'home' | 'cluster' }
   | { readonly view: 'new'; readonly prefix: string }
-  | { readonly view: Tab; readonly target: Target; readonly baseline: Baseline | undefined };
+  | { readonly view: Tab; readonly target: Selection; readonly baseline: Baseline | undefined };
 
 const ROUTE_PATTERN =
-  /^#(key|prefix)=([^&]*)(?:&(\w+))?(?:&rev=(\d{1,15})&base=([^&]*)&baseRev=(\d{1,15}))?$/;
+  /^#(only:)?(key|prefix)=([^&]*)(?:&(\w+))?(?:&rev=(\d{1,15})&base=([^&]*)&baseRev=(\d{1,15}))?$/;
 
 export function parseRoute(fragment: string): Route {
-  const [, kind, encoded = '', view, rev, base, baseRev] = ROUTE_PATTERN.exec(fragment) ?? [];
+  const [, only, kind, encoded = '', view, rev, base, baseRev] = ROUTE_PATTERN.exec(fragment) ?? [];
   if (kind === undefined) return { view: fragment === '#cluster' ? 'cluster' : 'home' };
   const path = decodePath(encoded);
   if (view === 'new') return { view, prefix: path };
-  const isPrefix = kind === 'prefix';
-  const tabs: readonly Tab[] = isPrefix ? ['history', ...PREFIX_TABS] : ['history'];
+  const target = { path, isPrefix: kind === 'prefix', isAlone: only !== undefined };
+  const [tab = 'value'] = tabsOf(target.isPrefix).find(([name]) => name === view) ?? [];
   const baseline =
     base === undefined ? undefined : { rev: Number(rev), base: decodePath(base), baseRev: Number(baseRev) };
-  return { view: tabs.find(tab => tab === view) ?? 'value', target: { path, isPrefix }, baseline };
+  return { view: tab, target, baseline };
 }
 
-export function linkTo({ path, isPrefix }: Target, view: Tab | 'new' = 'value'): string {
-  return `#${isPrefix ? 'prefix' : 'key'}=${encodePath(path)}${view === 'value' ? '' : `&${view}`}`;
+export function linkTo({ path, isPrefix, isAlone }: Selection, view: Tab | 'new' = 'value'): string {
+  const kind = (isAlone ? ONLY_MARK : '') + (isPrefix ? 'prefix' : 'key');
+  return `#${kind}=${encodePath(path)}${view === 'value' ? '' : `&${view}`}`;
 }
 
-export function linkToComparison(prefix: string, { rev, base, baseRev }: Baseline): string {
-  const tab = linkTo({ path: prefix, isPrefix: true }, 'compare');
+/** `name` and the base may begin with `only:`. */
+export function linkToComparison(name: string, { rev, base, baseRev }: Baseline): string {
+  const { prefix, isAlone } = parseOnly(name);
+  const tab = linkTo({ path: prefix, isPrefix: true, isAlone }, 'compare');
   return `${tab}&rev=${rev}&base=${encodePath(base)}&baseRev=${baseRev}`;
+}
+
+/** The name of a selection on the command line. A path that begins with the mark itself must not lose it. */
+export function nameOf({ path, isAlone }: Pick<Selection, 'path' | 'isAlone'>): string {
+  return isAlone || path.startsWith(ONLY_MARK) ? ONLY_MARK + path : path;
 }
 
 /** `encodeURIComponent` and its inverse would reject a binary key. */

@@ -1,5 +1,5 @@
 import { escapeInvisible } from '../../../src/wire/text.ts';
-import type { SearchResult } from '../api.ts';
+import type { Excerpt, SearchResult } from '../api.ts';
 import { useQuery } from './hooks.ts';
 import { useFullReload } from './live-keys.ts';
 import { ErrorNotice, formatCount, KeyName, KeyTable, Pending } from './parts.tsx';
@@ -25,26 +25,35 @@ export function SearchResults({ prefix, text }: { prefix: string; text: string }
               </td>
               <td>
                 {match.isLeased && <span class="tag">Leased</span>}
-                <code>
-                  {escapeInvisible(match.before)}
-                  <mark>{escapeInvisible(match.text)}</mark>
-                  {escapeInvisible(match.after)}
-                </code>
+                <MarkedExcerpt excerpt={match} />
               </td>
             </tr>
           ))}
         </KeyTable>
       )}
       <p class={data.matches.length === 0 ? 'placeholder' : 'muted'} role="status">
-        {summarise(data)}
+        {summariseSearch(data.matches.length, data)}
       </p>
     </>
   );
 }
 
-function summarise({ matches, hasMore, maskedValues, encryptedValues, binaryValues }: SearchResult): string {
-  const count = matches.length === 0 ? 'no value' : formatCount(matches.length, 'value');
-  const found = hasMore ? `These are the first ${matches.length} matches.` : `Found in ${count}.`;
+export function MarkedExcerpt({ excerpt: { before, text, after } }: { excerpt: Excerpt }) {
+  return (
+    <code>
+      {escapeInvisible(before)}
+      <mark>{escapeInvisible(text)}</mark>
+      {escapeInvisible(after)}
+    </code>
+  );
+}
+
+export function summariseSearch(
+  matchCount: number,
+  { hasMore, maskedValues, encryptedValues, binaryValues }: Omit<SearchResult, 'matches'>,
+): string {
+  const count = matchCount === 0 ? 'no value' : formatCount(matchCount, 'value');
+  const found = hasMore ? `These are the first ${matchCount} matches.` : `Found in ${count}.`;
   const skipped = [
     maskedValues > 0 && formatCount(maskedValues, 'sensitive value'),
     encryptedValues > 0 && formatCount(encryptedValues, 'encrypted value'),

@@ -1,12 +1,21 @@
 /* Finds the layers that `apply` manages, among those whose records the user may read. */
 import type { JsonParser } from '../../../config/document/tree.ts';
 import type { Client } from '../../client.ts';
+import { ignoreUnreadable } from '../../config/bases.ts';
+import {
+  afterChange,
+  type LayerSource,
+  readStack,
+  Snapshot,
+  type Writes,
+} from '../../config/environments.ts';
 import { prefixOfRecord, provenanceKeyOf, RECORD_PREFIX, recordKeyOf } from '../../config/layer-records.ts';
 import { contextOfClient } from '../../config/target.ts';
 import type { Entry } from '../../results.ts';
 import { countOf, flatMembersOf, type LayerState } from './members.ts';
 import { parseProvenance } from './provenance.ts';
-import { driftOf } from './record.ts';
+import { driftOf, extraKeysOf } from './record.ts';
+import { withoutRedundantDrift } from './redundant-overrides.ts';
 
 /** A layer, and as much of its source as the record has. */
 export interface AppliedLayer {
@@ -35,17 +44,25 @@ export async function findAppliedLayers(client: Client, keys: readonly string[])
   );
 }
 
-/** Whether a change of a layer's values makes a member differ from what was last applied, so that `apply` stops at it. */
-export function causesDrift(
+/** Whether writes make a member differ from what was last applied, so that `apply` stops at it. */
+export async function causesDrift(
+  client: Client,
   { prefix, record }: AppliedLayer,
-  { before, after }: Readonly<Record<'before' | 'after', ReadonlyMap<string, string>>>,
+  writes: Writes,
   parseJson: JsonParser,
-): boolean {
-  const stateOf = (values: ReadonlyMap<string, string>): LayerState => ({
-    members: flatMembersOf(prefix, values, parseJson),
+): Promise<boolean> {
+  const { read } = new Snapshot(contextOfClient(client));
+  const next = afterChange(read, writes);
+  const stateOf = async (source: LayerSource): Promise<LayerState> => ({
+    members: flatMembersOf(prefix, await source(prefix), parseJson),
     settings: new Map(),
   });
-  return countOf(driftOf(record, stateOf(after), stateOf(before))) > 0;
+  const drift = driftOf(record, await stateOf(next), await stateOf(read));
+  // The file is not known, so assume that it still has every member of the record.
+  const members = drift.members.map(change => ({ ...change, after: change.before }));
+  const extraKeys = extraKeysOf(record, { ...drift, members });
+  const stack = extraKeys.size === 0 ? undefined : await readStack(prefix, next).catch(ignoreUnreadable);
+  return countOf(withoutRedundantDrift({ drift, extraKeys }, stack, parseJson).drift) > 0;
 }
 
 export async function listRecordedPrefixes(client: Client): Promise<string[]> {

@@ -13,7 +13,7 @@ interface StoredTexts {
 }
 
 /** `stack` has the plan's layer over its bases, lowest first, as they are stored before the run. */
-export function withoutRedundantDrift<Plan extends LayerPlan>(
+export function withoutRedundantDrift<Plan extends Pick<LayerPlan, 'drift' | 'extraKeys'>>(
   plan: Plan,
   stack: readonly StoredTexts[] | undefined,
   parseJson: JsonParser,

@@ -19,6 +19,7 @@ import {
   type BaseKeyReader,
   baseKeysIn,
   ignoreUnreadable,
+  readChains,
   readChainsThrough,
   readLayerAround,
 } from '../../config/bases.ts';
@@ -77,6 +78,12 @@ export async function findLayer(
     return new Map((await Promise.all(found)).flatMap(texts => [...(texts ?? [])]));
   };
   return (await readLayerAround(name, readPast))?.layer;
+}
+
+/** That layer over its bases, lowest first, as far as the user may read their base keys. Empty if there is no such layer. */
+export async function findChain(client: Client, name: string): Promise<string[]> {
+  const layer = await findLayer(client, name);
+  return layer === undefined ? [] : (await readChains([layer], baseKeysIn(contextOfClient(client)))).flat();
 }
 
 /** Rejects where a reader would refuse the chain of bases. */

@@ -701,37 +701,76 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     expect(await storedValue('/applied/size')).to.equal('2');
   });
 
-  it('the page of a layer links to its base for as long as it has one', async () => {
-    const layer = '/layered/production/';
+  it('the page of a layer follows its base, and overrides an inherited value', async () => {
+    const [base, layer] = ['/layered/common/', '/layered/production/'];
+    await set(`${base}db/<b>port`, '<b>5432');
     await set(`${layer}debug`, 'false');
-    await set(baseKeyOf(layer), formatBase(layer, '/layered/common/'));
+    await set(baseKeyOf(layer), formatBase(layer, base));
     await open('prefix', layer);
-    await page.locator('main').getByRole('link', { name: '/layered/common/' }).click();
-    await shows('There are no keys here.');
-    await page.goBack();
-    await shows('Inherits from');
+    await shows('<b>5432');
+    await set(`${base}db/<b>port`, '<b>6432');
+    await shows('<b>6432');
+    await page.getByRole('searchbox', { name: 'Search values' }).fill('643');
+    await shows('Found in 1 value.');
+    await button('Override db/<b>port').click();
+    await editor().getByText('<b>6432').waitFor();
+    await replaceText('own');
+    await button('Review and save…').click();
+    await confirm('Create');
+    await shows(`overrides <b>6432 of ${base}`);
+    expect(await storedValue(`${layer}db/<b>port`)).to.equal('own');
+
+    await open('prefix', layer, '&history');
+    await set(`${base}added`, 'later');
+    await shows(`${base}added`);
+    await page.getByRole('link', { name: 'Show the layer alone' }).click();
+    await page.locator('main').getByText(`${base}added`).waitFor({ state: 'detached' });
+    await page.getByRole('link', { name: 'Document' }).click();
+    await shows("This document has the layer's own keys");
     await set(baseKeyOf(layer), formatBase(layer, undefined));
-    await page.getByText('Inherits from').waitFor({ state: 'detached' });
+    await page.getByText('inherits from').waitFor({ state: 'detached' });
   });
 
-  it('a rollback of half a deployment is refused, and that of the prefix which it names goes through', async () => {
+  it('a comparison follows a base, and a promotion that is refused for it can be done with only:', async () => {
+    const [base, layer, target] = ['/based/common/', '/based/canary/', '/based/other/'];
+    for (const key of [`${base}a`, `${layer}b`]) await set(key, '1');
+    await set(baseKeyOf(layer), formatBase(layer, base));
+    await open('prefix', layer, `&compare&rev=0&base=${target}&baseRev=0`);
+    await shows('The two differ in 2 keys.');
+    await set(`${base}c`, '1');
+    await shows('The two differ in 3 keys.');
+    await button('Review and promote…').click();
+    await button(`Promote only:${layer}…`).click();
+    await shows('This changes 1 key in one revision.');
+    await confirm('Promote');
+    expect(await storedValue(`${target}b`)).to.equal('1');
+  });
+
+  it('a rollback of half a deployment stops, and each of its buttons does what it says', async () => {
     const [base, layer] = ['/deployed/common/', '/deployed/production/'];
     const deploy = (value: string) =>
       admin.txn({ then: [`${base}name`, `${layer}host`].map(key => ({ op: 'set', key, value })) });
     await set(baseKeyOf(layer), formatBase(layer, base));
     const { rev } = await deploy('old');
-    await deploy('new');
     await open('prefix', layer, '&history');
-    await button(`Roll back to ${rev}…`).click();
-    await dialog().getByText(`rollback /deployed/ --rev ${rev}`).waitFor();
-    expect(await button('Roll back').isDisabled()).to.equal(true);
-    await confirm('Cancel');
-    await open('prefix', '/deployed/', '&history');
-    await button(`Roll back to ${rev}…`).click();
-    await confirm('Roll back');
-    expect({ name: await storedValue(`${base}name`), host: await storedValue(`${layer}host`) }).to.deep.equal(
-      { name: 'old', host: 'old' },
-    );
+    for (const [steps, name] of [
+      [['/deployed/'], 'old'],
+      [[`only:${base}`, `only:${layer}`], 'old'],
+      [[`only:${layer}`], 'new'],
+    ] as const) {
+      await deploy('new');
+      await button(`Roll back to ${rev}…`).click();
+      await button(`Roll back ${steps.join(', and then ')}…`).click();
+      for (const step of steps) {
+        await dialog()
+          .getByRole('heading', { name: `Roll back ${step} to` })
+          .waitFor();
+        await button('Roll back').click();
+      }
+      await dialog().waitFor({ state: 'detached' });
+      const values = { name: await storedValue(`${base}name`), host: await storedValue(`${layer}host`) };
+      expect(values).to.deep.equal({ name, host: 'old' });
+    }
   });
 
   it('axe finds no violation, and nothing overflows, in light and dark and at the width of a phone', async () => {
@@ -777,6 +816,11 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
       await shows(text);
       await check(suffix);
     }
+    await set(baseKeyOf('/axe-layer/'), formatBase('/axe-layer/', '/axe/'));
+    await set('/axe-layer/json/a', '1');
+    await open('prefix', '/axe-layer/');
+    await shows('overrides');
+    await check('layer');
     await open('key', '/axe/mode');
     await button('a').waitFor();
     await check('choices');

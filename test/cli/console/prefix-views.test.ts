@@ -85,9 +85,9 @@ describe(
             (await admin.set(baseKeyOf(layer), formatBase(layer, base))).rev;
           await setAll('/layers/', { 'production/size': '1', 'staging/size': '1' });
           const rev = await setBase('/layers/common/');
-          expect((await compare('/layers/staging/', layer)).changes).to.deep.equal([]);
+          expect((await compare('/layers/staging/', `only:${layer}`)).changes).to.deep.equal([]);
           await setBase('/layers/shared/');
-          const { changes } = await compare(layer, layer, rev);
+          const { changes } = await compare(`only:${layer}`, `only:${layer}`, rev);
           expect(changes.map(({ members }) => members)).to.deep.equal([['(base): ../common/ → ../shared/']]);
           await setBase();
           const { entries } = await call('history', { path: layer, isPrefix: true, limit: 3 });

@@ -1,0 +1,102 @@
+/* What the applications of a layer get, as `raftline show` prints it. */
+import type { Client } from '../../client/client.ts';
+import type { KeySelection } from '../../client/keys/key-selection.ts';
+import { type Environment, findLayer, readEnvironment } from '../../client/tooling/read/environment.ts';
+import type { FlatMember } from '../../config/engine/environment.ts';
+import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
+import { loadJsonParser } from '../formats/settings.ts';
+import { readShownMembers, type ShownMember } from '../review/members.ts';
+import type { EnvironmentValue, EnvironmentView, LayerValue, Target } from './api.ts';
+import { previewOf } from './diffs.ts';
+import { ValueSearch } from './value-search.ts';
+
+const MAX_LISTED_VALUES = 1_000;
+const NOTHING_SKIPPED = { maskedValues: 0, encryptedValues: 0, binaryValues: 0 };
+
+interface Value {
+  readonly shown: ShownMember;
+  readonly member: FlatMember;
+}
+
+export async function showEnvironment(
+  client: Client,
+  target: Target,
+  text: string,
+): Promise<EnvironmentView> {
+  const search = text === '' ? undefined : new ValueSearch(text);
+  const environment = await readTarget(client, target, await findLayer(client, target.path));
+  const [own, inherited] = await Promise.all([
+    valuesOf(client, environment),
+    readInherited(client, target, environment),
+  ]);
+  const layer = environment.chain.at(-1) as string;
+  const leased = new Set(environment.leased);
+  const values = [...own].flatMap(([path, value]): EnvironmentValue[] => {
+    const { shown, member } = value;
+    const match = search?.findIn(member.text, shown.masked === true);
+    if (search !== undefined && match === undefined && !search.pattern.test(shown.path)) return [];
+    const isOwn = shown.layer === layer;
+    const overridden = isOwn ? inherited.get(path) : undefined;
+    const key = path === '' && !target.isPrefix ? target.path : environment.directory + path;
+    return [
+      {
+        ...layerValueOf(value),
+        path: shown.path,
+        key: (isOwn && member.key) || key,
+        isLeased: leased.has(member.key ?? ''),
+        overridden: overridden && layerValueOf(overridden),
+        match,
+      },
+    ];
+  });
+  return {
+    values: values.slice(0, MAX_LISTED_VALUES),
+    hasMore: values.length > MAX_LISTED_VALUES,
+    ...(search?.skipped ?? NOTHING_SKIPPED),
+  };
+}
+
+export async function inheritedValueOf(client: Client, key: string): Promise<string> {
+  const environment = await readTarget(client, { path: key, isPrefix: false }, await findLayer(client, key));
+  return (await valuesOf(client, environment)).get('')?.shown.value ?? '';
+}
+
+/** A key stands for its members too, which may come from several layers. */
+async function readTarget(
+  client: Client,
+  { path, isPrefix }: Target,
+  layer: string | undefined,
+): Promise<Environment> {
+  const keys: KeySelection = isPrefix ? path : { key: path, recursive: true };
+  return readEnvironment(client, { keys, layer, includesLeased: true, parseJson: await loadJsonParser() });
+}
+
+/** What the bases alone give the same paths. It is masked as if the layer had inherited all of it. */
+async function readInherited(
+  client: Client,
+  target: Target,
+  environment: Environment,
+): Promise<Map<string, Value>> {
+  const [layer = '', base] = environment.chain.toReversed();
+  if (base === undefined) return new Map();
+  const { members } = await readTarget(
+    client,
+    { ...target, path: base + target.path.slice(layer.length) },
+    base,
+  );
+  return valuesOf(client, { ...environment, members });
+}
+
+/** By their paths in the environment, in whose order `readShownMembers` lists them. */
+async function valuesOf(client: Client, environment: Environment): Promise<Map<string, Value>> {
+  const shown = await readShownMembers(client, environment);
+  const members = [...environment.members].filter(([, { hasMembers }]) => !hasMembers);
+  return new Map(
+    members.map(([path, member], index) => [path, { member, shown: shown[index] as ShownMember }]),
+  );
+}
+
+function layerValueOf({ shown: { layer, value }, member: { key, text } }: Value): LayerValue {
+  const preview = value === undefined ? null : previewOf(value);
+  return { layer, storedKey: key, preview, isEncrypted: mayHoldCiphertext(text) };
+}
