@@ -8,6 +8,7 @@ import { baseOf } from '../../client/keys/key-selection.ts';
 import { ONLY_MARK } from '../../client/views/layer-names.ts';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import { keyPrefix } from '../options/prefix.ts';
+import { meetsSchemas } from '../review/violations.ts';
 import type { Choices, ConsoleApi } from './api.ts';
 import type { LocatedPlan } from './pending-plans.ts';
 import { parsePatternField } from './request-fields.ts';
@@ -41,7 +42,8 @@ export async function planRollbackStep(
         includesEncrypted,
       })),
     );
-    throw new RefusalWithChoices(error.problem, { ways, worksAlone: error.alone !== undefined });
+    const worksAlone = error.alone !== undefined && (await meetsSchemas(client, error.alone.plan, path));
+    throw new RefusalWithChoices(error.problem, { ways, worksAlone });
   }
 }
 

@@ -17,7 +17,7 @@ import { runToCompletion } from '../../server/state/work.ts';
 import { isLargeValue } from '../../src/wire/fields.ts';
 import { formatCount, printError, quoteIfNeeded } from '../program/output.ts';
 import { findNewViolations } from './environment-schemas.ts';
-import type { ClusterPolicy } from './policies.ts';
+import { type ClusterPolicy, policiesOf } from './policies.ts';
 import { schemaOf } from './schemas.ts';
 
 const MAX_PRINTED_VIOLATIONS = 20;
@@ -72,6 +72,16 @@ export async function findPlanViolations(
   const affected = new AffectedEnvironments(client);
   await affected.find([...layerWrites.keys()], all);
   return (await affected.after(layerWrites)).flatMap(findNewViolations);
+}
+
+/** Whether a plan whose paths are relative to `target` would pass the schemas. */
+export async function meetsSchemas(client: Client, plan: Diff, target: string): Promise<boolean> {
+  const violations = await findPlanViolations(
+    client,
+    await policiesOf(client),
+    plannedWritesOf(plan, target),
+  );
+  return violations.length === 0;
 }
 
 /**

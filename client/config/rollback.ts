@@ -11,7 +11,7 @@ import { readPastState, readState } from '../keys/key-state.ts';
 import { selectScopes } from '../keys/name-neighbours.ts';
 import { commonPrefixOf } from '../keys/prefixes.ts';
 import { ONLY_MARK, parseOnly } from '../views/layer-names.ts';
-import type { PlanWithFindings } from './change-plan.ts';
+import type { PlanWithFindings, ReviewablePlan } from './change-plan.ts';
 import { callOptionsOf, knownPathsOf, outerOutlinesOf, type PlanOptions, planCopy } from './copy.ts';
 import { judge, Refusal } from './review.ts';
 import { type RollbackPart, RollbackReview } from './rollback-review.ts';
@@ -31,13 +31,13 @@ export class IncompleteRollback extends Refusal {
   /** The ways that give them those values. The steps of each are run in order. */
   readonly ways: readonly (readonly RollbackStep[])[];
   /** The rollback that was refused, with `only:`. Undefined if it would write nothing. */
-  readonly alone: RollbackStep | undefined;
+  readonly alone: (RollbackStep & { readonly plan: ReviewablePlan }) | undefined;
 
   constructor(
     reason: string,
     key: string | undefined,
     ways: IncompleteRollback['ways'],
-    alone: RollbackStep | undefined,
+    alone: IncompleteRollback['alone'],
   ) {
     const [first = []] = ways;
     const names = first.map(({ keys, isAlone }) => excerpt((isAlone ? ONLY_MARK : '') + baseOf(keys)));
@@ -78,7 +78,7 @@ export async function planRollback(
     describeFindings(incomplete, 'cli').join(),
     incomplete[0]?.keys[0],
     together === undefined ? [steps] : [[together], steps],
-    planned.plan.differences.length === 0 ? undefined : alone,
+    planned.plan.differences.length === 0 ? undefined : { ...alone, plan: planned.plan },
   );
 }
 

@@ -10,12 +10,18 @@ import { escapeInvisible } from '../../../src/wire/text.ts';
 import { loadJsonParser } from '../../formats/settings.ts';
 import { describePast, PAST_FLAGS, resolvePast } from '../../options/past.ts';
 import { clientCommand, reportNoResult } from '../../program/command-context.ts';
-import { type Invocation, UsageError } from '../../program/command-spec.ts';
+import { CONNECTION_FLAGS, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { errorPrefixOf, reportError } from '../../program/error-report.ts';
 import { printError, writeToStandardError } from '../../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from '../../review/apply-plan.ts';
 import { policiesOf } from '../../review/policies.ts';
+import { meetsSchemas } from '../../review/violations.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
+
+const REPEATED_FLAGS = [
+  ...(Object.keys(CONNECTION_FLAGS) as (keyof typeof CONNECTION_FLAGS)[]),
+  'message' as const,
+];
 
 export const rollback = clientCommand({
   name: 'rollback',
@@ -49,7 +55,7 @@ ${PLAN_HELP}
       const options = planOptionsOf('rollback', { ...invocation, args: [prefix] }, context);
       planned = await planRollback(client, keys, when, options, isAlone);
     } catch (error) {
-      if (error instanceof IncompleteRollback) return reportWays(error, when, invocation);
+      if (error instanceof IncompleteRollback) return reportWays(client, error, when, invocation);
       const patterns = error instanceof ClientError ? error.failure.exclude : undefined;
       // Do not suggest an `--exclude` that matches every key, since it would leave nothing to roll back.
       if (!Array.isArray(patterns) || patterns.includes('') || patterns.includes('*')) throw error;
@@ -81,11 +87,12 @@ async function isInherited(client: Client, keys: KeySelection): Promise<boolean>
 }
 
 /** Prints each way on as a line that can be pasted, and returns the exit status of a refusal. */
-function reportWays(
+async function reportWays(
+  client: Client,
   { problem, ways, alone }: IncompleteRollback,
   when: number | Date,
   { flags }: Invocation<typeof PLAN_FLAGS>,
-): number {
+): Promise<number> {
   const commandOf = ({ keys, isAlone, exclude, includesEncrypted }: RollbackStep) => {
     const words = [
       (isAlone ? ONLY_MARK : '') + baseOf(keys),
@@ -94,7 +101,9 @@ function reportWays(
       ...exclude.flatMap(pattern => ['--exclude', pattern]),
       ...(includesEncrypted ? ['--include-encrypted'] : []),
       ...(flags.identity ?? []).flatMap(file => ['--identity', file]),
-      ...(flags.address === undefined ? [] : ['--address', flags.address]),
+      ...REPEATED_FLAGS.flatMap(name =>
+        flags[name] === undefined ? [] : [`--${name}`, String(flags[name])],
+      ),
       ...(flags['dry-run'] ? ['--dry-run'] : []),
     ];
     return `raftline rollback ${words.map(word => quoteForShell(word)).join(' ')}`;
@@ -103,7 +112,8 @@ function reportWays(
     writeToStandardError(`${purpose}:\n  ${escapeInvisible(steps.map(commandOf).join(' && '))}\n`);
   printError(`rollback: ${problem}; nothing was written`);
   for (const steps of ways) offer(describeWay(steps, ways.length > 1), steps);
-  if (alone !== undefined) offer('To leave the other layers as they are', [alone]);
+  if (alone !== undefined && (await meetsSchemas(client, alone.plan, baseOf(alone.keys))))
+    offer('To leave the other layers as they are', [alone]);
   return 2;
 }
 

@@ -144,6 +144,25 @@ layers:
       },
     );
 
+    slow.it('does not offer to roll a layer back alone if that would violate its schema', async () => {
+      repository.write({ 'schema.json': '{"required": ["b"]}' });
+      repository.replace('raftline.yaml', 'file: prod.yaml', 'file: prod.yaml, schema: schema.json');
+      const rev = await deploy('{a: 1, b: 1}', 'c: 1');
+      await deploy('a: 1', '{b: 1, c: 1}');
+      expect(await stops('/shop/prod/', rev)).to.deep.equal([
+        '/shop/',
+        'only:/shop/common/ && only:/shop/prod/',
+      ]);
+    });
+
+    slow.it('repeats the options of the connection, and the message', async () => {
+      const rev = await deploy('size: 1', 'host: pg');
+      await deploy('size: 2', 'host: pg');
+      expect(await stops('/shop/prod/', rev, '--timeout=9000', '-m', 'bad size')).to.deep.equal([
+        "/shop/common/ --timeout 9000 --message 'bad size'",
+      ]);
+    });
+
     slow.it('passes over an excluded path, and repeats the pattern for the others', async () => {
       const rev = await deploy('{a: 1, b: 1}', 'c: 1');
       await deploy('{a: 2, b: 2}', 'c: 1');
