@@ -135,13 +135,15 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
   'rollback-unchecked': ({ keys }) =>
     `the earlier values of ${listKeys(keys)} cannot be read, so inherited values were not checked, and may still be the new ones`,
   'other-base': ({ keys: [source = ''], base, target }) =>
-    `${quoteKey(source)} inherits from ${quoteKey(base)}, so its own keys would not give ${quoteKey(target)} the same values; to copy those keys all the same, write ${quoteForShell(`only:${source}`)}`,
+    base === target
+      ? `${quoteKey(source)} inherits from ${quoteKey(base)}, so pruning would remove the values that it does not override; promote without pruning`
+      : `${quoteKey(source)} inherits from ${quoteKey(base)}, so its own keys would not give ${quoteKey(target)} the same values; to copy those keys all the same, write ${quoteForShell(`only:${source}`)}`,
   'breaks-schema': ({ keys, reason, rule }) =>
-    `merged over its bases, ${listKeys(keys)} ${reason} (rule "${rule}")`,
+    `merged over its bases, ${keys.length > 1 ? 'each of ' : ''}${listKeys(keys)} ${reason} (rule "${rule}")`,
   overridden: ({ keys, key }) =>
     `${listKeys(keys)} ${keys.length === 1 ? 'overrides' : 'override'} ${quoteKey(key)}, so applications there do not get this value`,
   'base-missing': ({ keys, base }) =>
-    `no reader can start on ${listKeys(keys)} while its base ${quoteKey(base)} is missing; apply or restore the layers together`,
+    `no reader can start on ${listKeys(keys)} while the base ${quoteKey(base)} is missing; apply or restore the layers together`,
   'base-cycle': ({ keys }) =>
     `no reader can start while the bases of ${listKeys(keys)} form a cycle; apply or restore these layers together`,
   'base-damaged': ({ keys }) =>

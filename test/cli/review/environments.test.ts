@@ -126,7 +126,7 @@ describe(
         repository.write({
           'raftline.yaml': 'layers:\n  /a/: { file: common.yaml }\n  /b/: { file: prod.yaml, base: /a/ }',
         });
-        await repository.expectNoWrite(1, 'its base "/a/" is missing', '/b/');
+        await repository.expectNoWrite(1, 'the base "/a/" is missing', '/b/');
         await repository.apply('/a/');
         await repository.apply('/b/');
       });
@@ -146,14 +146,14 @@ describe(
         await cluster
           .client()
           .txn({ then: [{ op: 'set', key: baseKeyOf('/prod/'), value: formatBase('/prod/', '/base/') }] });
-        await refuses('its base "/base/" is missing', 'rollback', 'only:/base/', `--rev=${rev}`);
+        await refuses('the base "/base/" is missing', 'rollback', 'only:/base/', `--rev=${rev}`);
       });
 
       it('in the import of an export, unless that has the base too', async () => {
         const exportOf = async (prefix: string) => (await cluster.run('export', prefix)).out;
         const [common, prod] = [await exportOf('/common/'), await exportOf('/prod/')];
         for (const prefix of ['/common/', '/prod/']) await cluster.client().remove({ prefix });
-        await refuses('its base "/common/" is missing', 'import', cluster.write('prod', prod));
+        await refuses('the base "/common/" is missing', 'import', cluster.write('prod', prod));
         await passes('import', cluster.write('both', prod + common));
         const line = JSON.stringify({
           key: baseKeyOf('/common/'),
@@ -200,8 +200,9 @@ describe(
       );
       await repository.apply();
       await passes('set', '/canary/size', '5');
-      for (const args of [['/prod/', '--prune'], ['/common/'], ['/test/'], ['/plain/']])
-        await refuses('write only:/canary/', 'promote', '/canary/', ...args);
+      await refuses('promote without pruning', 'promote', '/canary/', '/prod/', '--prune');
+      for (const target of ['/common/', '/test/', '/plain/'])
+        await refuses('write only:/canary/', 'promote', '/canary/', target);
       await refuses('write only:/prod/db/', 'promote', '/prod/db/', '/test/replica/');
       await passes('promote', '/canary/', '/prod/');
       await passes('promote', '/prod/', '/test/', '--prune');
