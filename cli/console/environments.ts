@@ -2,21 +2,15 @@
 import type { Client } from '../../client/client.ts';
 import type { KeySelection } from '../../client/keys/key-selection.ts';
 import { type Environment, findLayer, readEnvironment } from '../../client/tooling/read/environment.ts';
-import type { FlatMember } from '../../config/engine/environment.ts';
 import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { loadJsonParser } from '../formats/settings.ts';
-import { readShownMembers, type ShownMember } from '../review/members.ts';
+import { readShownValues, type ShownValue } from '../review/members.ts';
 import type { EnvironmentValue, EnvironmentView, LayerValue, Target } from './api.ts';
 import { previewOf } from './diffs.ts';
 import { ValueSearch } from './value-search.ts';
 
 const MAX_LISTED_VALUES = 1_000;
 const NOTHING_SKIPPED = { maskedValues: 0, encryptedValues: 0, binaryValues: 0 };
-
-interface Value {
-  readonly shown: ShownMember;
-  readonly member: FlatMember;
-}
 
 export async function showEnvironment(
   client: Client,
@@ -26,7 +20,7 @@ export async function showEnvironment(
   const search = text === '' ? undefined : new ValueSearch(text);
   const environment = await readTarget(client, target, await findLayer(client, target.path));
   const [own, inherited] = await Promise.all([
-    valuesOf(client, environment),
+    readShownValues(client, environment),
     readInherited(client, target, environment),
   ]);
   const layer = environment.chain.at(-1) as string;
@@ -58,7 +52,7 @@ export async function showEnvironment(
 
 export async function inheritedValueOf(client: Client, key: string): Promise<string> {
   const environment = await readTarget(client, { path: key, isPrefix: false }, await findLayer(client, key));
-  return (await valuesOf(client, environment)).get('')?.shown.value ?? '';
+  return (await readShownValues(client, environment)).get('')?.shown.value ?? '';
 }
 
 /** A key stands for its members too, which may come from several layers. */
@@ -76,7 +70,7 @@ async function readInherited(
   client: Client,
   target: Target,
   environment: Environment,
-): Promise<Map<string, Value>> {
+): Promise<Map<string, ShownValue>> {
   const [layer = '', base] = environment.chain.toReversed();
   if (base === undefined) return new Map();
   const { members } = await readTarget(
@@ -84,19 +78,10 @@ async function readInherited(
     { ...target, path: base + target.path.slice(layer.length) },
     base,
   );
-  return valuesOf(client, { ...environment, members });
+  return readShownValues(client, { ...environment, members });
 }
 
-/** By their paths in the environment, in whose order `readShownMembers` lists them. */
-async function valuesOf(client: Client, environment: Environment): Promise<Map<string, Value>> {
-  const shown = await readShownMembers(client, environment);
-  const members = [...environment.members].filter(([, { hasMembers }]) => !hasMembers);
-  return new Map(
-    members.map(([path, member], index) => [path, { member, shown: shown[index] as ShownMember }]),
-  );
-}
-
-function layerValueOf({ shown: { layer, value }, member: { key, text } }: Value): LayerValue {
+function layerValueOf({ shown: { layer, value }, member: { key, text } }: ShownValue): LayerValue {
   const preview = value === undefined ? null : previewOf(value);
   return { layer, storedKey: key, preview, isEncrypted: mayHoldCiphertext(text) };
 }

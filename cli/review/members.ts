@@ -3,8 +3,16 @@
 import type { Client, Difference, Policy } from '../../client/client.ts';
 import type { Environment } from '../../client/tooling/read/environment.ts';
 import { isBaseKey } from '../../config/document/base.ts';
-import { rootKeyOf } from '../../config/document/paths.ts';
-import { diffMembers, type FlatMember, type MemberChange } from '../../config/engine/environment.ts';
+import { parentsOf, rootKeyOf } from '../../config/document/paths.ts';
+import { isWhollySensitive } from '../../config/document/sensitive.ts';
+import {
+  diffMembers,
+  type FlatMember,
+  type FlatMembers,
+  type MemberChange,
+  sharedPatternsOf,
+  typedTextOf,
+} from '../../config/engine/environment.ts';
 import { formatDifference } from './diff-output.ts';
 import { maskingPoliciesOf } from './policies.ts';
 import { diffMaskingOf } from './sensitive.ts';
@@ -71,19 +79,30 @@ export interface ShownMember {
   readonly layer: string;
 }
 
-/** The values of an environment, without the objects that only hold others. */
-export async function readShownMembers(
+export interface ShownValue {
+  readonly member: FlatMember;
+  readonly shown: ShownMember;
+}
+
+/** The values of an environment by their paths, without the objects that only hold others. */
+export async function readShownValues(
   client: Client,
-  { directory, chain, members }: Environment,
-): Promise<ShownMember[]> {
-  const isMasked = memberMaskingOf(await maskingPoliciesOf(client, chain));
-  return [...members]
-    .filter(([, { hasMembers }]) => !hasMembers)
-    .map(([path, member]) => ({
+  environment: Environment,
+): Promise<Map<string, ShownValue>> {
+  const { directory } = environment;
+  const policies = await readMaskingPolicies(client, [environment]);
+  const isMasked = memberMaskingOf(policies);
+  const values = new Map<string, ShownValue>();
+  for (const [path, member] of withoutSecretNames(environment, policies)) {
+    if (member.hasMembers) continue;
+    const shown = {
       path: path || (directory.split('/').at(-2) ?? ''),
-      ...(isMasked(keyAt(directory, path), member) ? { masked: true } : { value: member.text }),
+      ...(isMasked(keyAt(directory, path), member) ? { masked: true as const } : { value: member.text }),
       layer: member.layer ?? '',
-    }));
+    };
+    values.set(path, { member, shown });
+  }
+  return values;
 }
 
 /** The members that differ between two environments, or two states of one. */
@@ -93,14 +112,44 @@ export async function compareShownMembers(
   after: Environment,
   reveals = false,
 ): Promise<(MemberChange & { readonly isMasked: boolean })[]> {
-  const isMasked = memberMaskingOf(
-    await maskingPoliciesOf(client, [...before.chain, ...after.chain]),
-    reveals,
-  );
-  return diffMembers(before.members, after.members).map(change => ({
+  const policies = reveals ? [] : await readMaskingPolicies(client, [before, after]);
+  const isMasked = memberMaskingOf(policies, reveals);
+  const directories = [before.directory, after.directory];
+  const membersOf = (environment: Environment) => withoutSecretNames(environment, policies, directories);
+  return diffMembers(membersOf(before), membersOf(after)).map(change => ({
     ...change,
-    isMasked: isChangeMasked(isMasked, [before.directory, after.directory], change),
+    isMasked: isChangeMasked(isMasked, directories, change),
   }));
+}
+
+/** An earlier state is also masked by the bases that it had then. */
+async function readMaskingPolicies(client: Client, environments: readonly Environment[]): Promise<Policy[]> {
+  const chains = environments.map(({ chain }) => chain);
+  const policies = await maskingPoliciesOf(client, chains.flat());
+  return [...policies, ...sharedPatternsOf(chains, policies)];
+}
+
+/**
+ * The names inside a sensitive JSON value may be secrets too, as in a map from tokens to users. So such a value becomes one
+ * member. Its text is never shown, and serves only to notice a change.
+ */
+function withoutSecretNames(
+  { directory, members }: Environment,
+  policies: readonly Policy[],
+  directories = [directory],
+): FlatMembers {
+  const isSecret = (path: string) => directories.some(one => isWhollySensitive(policies, keyAt(one, path)));
+  const result = new Map<string, FlatMember>();
+  for (const [path, member] of members) {
+    const { key = '', ownKey = key, layer } = member;
+    const depthInValue = ownKey.slice(key.length).split('/').length - 1;
+    const holders = depthInValue === 0 || path === '' ? [] : ['', ...parentsOf(path)].slice(-depthInValue);
+    const holder = holders.find(isSecret);
+    if (holder === undefined) result.set(path, member);
+    else
+      result.set(holder, { key, layer, text: `${result.get(holder)?.text}\n${path}=${typedTextOf(member)}` });
+  }
+  return result;
 }
 
 /** The empty path stands for a selected key itself. */

@@ -2,7 +2,12 @@
 
 import { baseKeyOf, chainOf, layerAround, parseBase } from '../../config/document/base.ts';
 import { directoriesOf } from '../../config/document/outline.ts';
-import type { Texts } from '../../config/engine/environment.ts';
+import {
+  asMasks,
+  type SecretPatterns,
+  sharedPatternsOf,
+  type Texts,
+} from '../../config/engine/environment.ts';
 import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import type { ListedPolicy } from '../../src/wire/policy-ops.ts';
 import type { ClientContext } from '../context/context.ts';
@@ -63,4 +68,14 @@ export async function readChainsThrough(
   const chains = await readChains([...new Set([...known, ...prefixes.flatMap(directoriesOf)])], read);
   const isNamed = (layer: string) => prefixes.some(prefix => prefixesOverlap(prefix, layer));
   return chains.filter(chain => chain.length > 1 && chain.some(isNamed));
+}
+
+/** What the keys with these prefixes are masked by because of the other layers of their chains. `policies` are all. */
+export async function readSharedMasks(
+  prefixes: readonly string[],
+  policies: readonly ListedPolicy[],
+  read: BaseKeyReader,
+): Promise<SecretPatterns[]> {
+  if (prefixes.length === 0 || !policies.some(({ sensitive, encrypt }) => sensitive ?? encrypt)) return [];
+  return sharedPatternsOf(await readChainsThrough(prefixes, policies, read), policies).map(asMasks);
 }

@@ -10,6 +10,7 @@ import { type KeyState, readState } from '../keys/key-state.ts';
 import type { SelectionOptions } from '../keys/name-neighbours.ts';
 import { readOuterOutlines, textsOf } from '../keys/surroundings.ts';
 import type { CallOptions } from '../options.ts';
+import { baseKeysIn, readSharedMasks } from './bases.ts';
 import { changePlanOf, type PlanWithFindings, type ReviewablePlan } from './change-plan.ts';
 import { contextOfClient, identityFrom, targetOf } from './target.ts';
 
@@ -112,7 +113,14 @@ export async function planCopy(
   };
   const unmatchedPatterns = exclusion.unmatchedIn(knownPaths);
   const options = callOptionsOf(settings);
-  const target = await targetOf(context, state, options, exclusion);
+  const stored = await targetOf(context, state, options, exclusion);
+  const prefixes = source.sourceBase === undefined ? [] : [source.sourceBase, base];
+  const masks = await readSharedMasks(
+    prefixes.map(name => context.canonicalKey(name)),
+    stored.policies,
+    baseKeysIn(context, options),
+  );
+  const target = { ...stored, policies: [...stored.policies, ...masks] };
   return changePlanOf(context, state, target, goal, { identity, exclusion, unmatchedPatterns, options });
 }
 

@@ -1,6 +1,7 @@
 /*
  * A large base may lie under many layers, and merging it whole for each of them would take longer than the rest of a run.
- * But a member depends only on what the layers have at its path, above it and below it. An excerpt is that part of a layer.
+ * But a member depends only on what the layers have at its path, above it and below it, and on the other items of its
+ * list. An excerpt is that part of a layer.
  */
 
 import {
@@ -26,13 +27,18 @@ export function changedPathsOf(
   return [...paths, ...keys.map(key => key.slice(prefix.length))];
 }
 
+/** The outermost list in a path of a properties file, such as `hosts` for `hosts[1]/name`. Any other path stays. */
+export function withoutIndex(path: string): string {
+  return path.replace(/\[\d+\].*/s, '');
+}
+
 export class Excerpts {
   readonly #paths: ReadonlySet<string>;
   readonly #parents: ReadonlySet<string>;
   readonly #known = new Map<Texts, Texts>();
 
   constructor(paths: readonly string[]) {
-    this.#paths = new Set(paths);
+    this.#paths = new Set(paths.map(withoutIndex));
     this.#parents = new Set(['', ...paths.flatMap(parentsOf)]);
   }
 
@@ -47,7 +53,7 @@ export class Excerpts {
   /** Whether the excerpts also have everything below a path. */
   includesWhole(path: string): boolean {
     // An escaped name may have another path in another layer.
-    if (path.includes('%') || this.#paths.has(path)) return true;
+    if (path.includes('%') || this.#paths.has(withoutIndex(path))) return true;
     return parentsOf(path).some(parent => this.#paths.has(parent));
   }
 

@@ -62,7 +62,7 @@ export async function targetOf(
   state: KeyState,
   options: CallOptions,
   exclusion?: Exclusion,
-): Promise<Target> {
+): Promise<Target & { readonly policies: readonly Policy[] }> {
   const [policies, surroundings] = await Promise.all([
     loadWritePolicies(context, state.base, options),
     readSurroundings(context, state.base, options),

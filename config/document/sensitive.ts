@@ -40,14 +40,15 @@ export function isSensitive(
   );
 }
 
+/** Whether a pattern covers a key with everything below it, and not only one of its members. */
+export function isWhollySensitive(policies: readonly SensitivePatterns[], key: string): boolean {
+  return sensitivePoliciesOf(policies, key).some(policy => hasPattern(policy, key, matchesKeyPattern));
+}
+
 /** Whether a pattern singles out a key as a secret, so that its text is no number. `true` and `false` stay switches. */
 export function isNamedSecret(policies: readonly SensitivePatterns[], key: string, text: string): boolean {
   if (/^\s*(?:true|false)\s*$/.test(text)) return false;
-  return sensitivePoliciesOf(policies, key).some(
-    ({ prefix, base = '', sensitive = [], encrypt = [] }) =>
-      key.startsWith(prefix) &&
-      [...sensitive, ...encrypt].some(pattern => endsInNameOf(pattern, base + key.slice(prefix.length))),
-  );
+  return sensitivePoliciesOf(policies, key).some(policy => hasPattern(policy, key, endsInNameOf));
 }
 
 /** The policies whose patterns could mark a key, or a member of its value. */
@@ -69,14 +70,21 @@ function hasMarkedItem(key: string, value: string, isMarked: (name: string) => b
   return false;
 }
 
-function marksAsSensitive(
+/** The value of `db` may hold `db/password` in a format other than JSON. */
+function marksAsSensitive(policy: SensitivePatterns, key: string): boolean {
+  return hasPattern(
+    policy,
+    key,
+    (pattern, path) => matchesKeyPattern(pattern, path) || reachesBelow(pattern, path),
+  );
+}
+
+function hasPattern(
   { prefix, base = '', sensitive = [], encrypt = [] }: SensitivePatterns,
   key: string,
+  matches: (pattern: string, path: string) => boolean,
 ): boolean {
   if (!key.startsWith(prefix)) return false;
   const path = base + key.slice(prefix.length);
-  // The value of `db` may hold `db/password` in a format other than JSON.
-  return [...sensitive, ...encrypt].some(
-    pattern => matchesKeyPattern(pattern, path) || reachesBelow(pattern, path),
-  );
+  return [...sensitive, ...encrypt].some(pattern => matches(pattern, path));
 }

@@ -12,6 +12,7 @@ import { type ConfigNode, type JsonParser, Literal, unlessTooComplex } from '../
 import type { PlanPolicy } from './planning/goals.ts';
 import type { PlanFinding } from './planning/warnings.ts';
 import { layerOf, type Member, membersOf, READERS, type ReadOptions, read } from './read.ts';
+import { withoutReplacedItems } from './reading/replaced-lists.ts';
 
 /** The stored texts of a layer by key, with its outlines. */
 export type Texts = ReadonlyMap<string, string>;
@@ -61,7 +62,7 @@ export function mergedMembersOf(
     ),
   );
   const members = new Map<string, FlatMember>();
-  addMembers(members, read(stack, reader, parseJson).document());
+  addMembers(members, read(withoutReplacedItems(stack).layers, reader, parseJson).document());
   return members;
 }
 
@@ -150,6 +151,11 @@ export function sharedPatternsOf(
   return [...shared].flatMap(([layer, all]) =>
     [...all.values()].map(patterns => ({ ...patterns, prefix: layer + patterns.prefix })),
   );
+}
+
+/** Shared patterns for the rules about writes. They only mask, since another layer's `encrypt` encrypts nothing here. */
+export function asMasks({ sensitive = [], encrypt = [], ...place }: SecretPatterns): SecretPatterns {
+  return { ...place, sensitive: [...sensitive, ...encrypt] };
 }
 
 /** The patterns of the policies around and inside a layer, with prefixes that are relative to it, by their text. */

@@ -7,7 +7,7 @@ import { clientCommand } from '../../program/command-context.ts';
 import { printError } from '../../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from '../../review/apply-plan.ts';
 import { describeUnprotected } from '../../review/lost-protection.ts';
-import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
+import { type ClusterPolicy, policiesOf, withSharedMasks } from '../../review/policies.ts';
 import { selectKeys } from './selection.ts';
 
 export const promote = clientCommand({
@@ -39,7 +39,8 @@ ${PLAN_HELP}
     };
     const planned = await planPromote(client, from, to, options, isAlone);
     const policies = await policiesOf(client);
-    await warnOfLostMasks(policies, planned.plan, baseOf(from), baseOf(to));
+    const masks = await withSharedMasks(client, policies, [from, to].map(baseOf));
+    await warnOfLostMasks(masks, planned.plan, baseOf(from), baseOf(to));
     return applyPlan('promote', invocation, context, planned, policies, {
       target: { keys: to },
       source: { keys: from },
@@ -55,7 +56,12 @@ async function warnOfLostMasks(
   from: string,
   to: string,
 ): Promise<void> {
-  const policies = all.map(({ prefix, sensitive = [], encrypt = [] }) => ({ prefix, sensitive, encrypt }));
+  const policies = all.map(({ prefix, base = '', sensitive = [], encrypt = [] }) => ({
+    prefix,
+    base,
+    sensitive,
+    encrypt,
+  }));
   const copied = plan.differences.flatMap(({ path, after }) =>
     typeof after === 'string' ? [{ key: from + path, value: after }] : [],
   );

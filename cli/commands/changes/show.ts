@@ -6,7 +6,7 @@ import { loadJsonParser } from '../../formats/settings.ts';
 import { describePast, PAST_FLAGS, resolvePast } from '../../options/past.ts';
 import { clientCommand, reportNoResult } from '../../program/command-context.ts';
 import { print, printTable, quoteIfNeeded } from '../../program/output.ts';
-import { readShownMembers } from '../../review/members.ts';
+import { readShownValues } from '../../review/members.ts';
 import { selectKeys } from './selection.ts';
 
 export const show = clientCommand({
@@ -39,7 +39,7 @@ Exits with 1 if there is no value, or if an application would refuse to start be
       parseJson,
       signal,
     });
-    const members = await readShownMembers(client, environment);
+    const members = Array.from((await readShownValues(client, environment)).values(), ({ shown }) => shown);
     if (members.length === 0) {
       const problem = when === undefined ? 'has no values' : `had no values ${describePast(when)}`;
       return reportNoResult(invocation, `show: ${quoteIfNeeded(prefix)} ${problem}`);

@@ -11,6 +11,7 @@ import {
   withoutLineEndOfSecret,
 } from '../../../client/tooling/secrets/secret-keys.ts';
 import { listingFilter } from '../../../config/document/listing.ts';
+import type { FlatMember } from '../../../config/engine/environment.ts';
 import { findingsOfKey } from '../../../config/engine/read.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { describeJsonFault } from '../../../src/text/json-fault.ts';
@@ -112,9 +113,13 @@ A binary value is printed as a data URL, unless you pass --bytes.
     const entry = identity === undefined ? stored : await decryptEntry(identity, key, stored);
     if (entry.value !== stored.value) assertPrivateOutput([key]);
     if (json && !printsReply) await print(JSON.stringify(entry));
-    const base = entry.value === null ? await findBaseWith(key, { rev, stale }, context) : undefined;
-    if (base !== undefined) {
-      const advice = `read it with raftline show ${quoteForShell(key)}`;
+    const inherited = entry.value === null ? await findInherited(key, { rev, stale }, context) : undefined;
+    if (inherited !== undefined) {
+      const { layer: base = '', key: storedKey = key } = inherited;
+      // `show` does not decrypt.
+      const command =
+        identity === undefined ? `show ${quoteForShell(key)}` : `get ${quoteForShell(storedKey)}`;
+      const advice = `read it with raftline ${command}`;
       printError(
         `get ${quoteIfNeeded(key)}: the key is not stored, but inherited from ${quoteIfNeeded(base)}; ${advice}`,
       );
@@ -138,13 +143,13 @@ A binary value is printed as a data URL, unless you pass --bytes.
 });
 
 /** The base from which applications get a key that its layer lacks. Neither "no such key" nor a default is then true. */
-async function findBaseWith(
+async function findInherited(
   key: string,
   { rev, stale }: { readonly rev: number | undefined; readonly stale: boolean | undefined },
   { client, signal }: CommandContext,
-): Promise<string | undefined> {
-  const { findInheritedSource } = await import('../../../client/tooling/read/environment.ts');
-  return findInheritedSource(client, key, { rev, read: readMode(stale), signal });
+): Promise<FlatMember | undefined> {
+  const { findInheritedValue } = await import('../../../client/tooling/read/environment.ts');
+  return findInheritedValue(client, key, { rev, read: readMode(stale), signal });
 }
 
 /**

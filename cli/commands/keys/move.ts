@@ -15,7 +15,7 @@ import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
 import { untilStopped } from '../../program/stoppable-writes.ts';
 import { findingPrinter } from '../../program/warnings.ts';
 import { describeUnprotected } from '../../review/lost-protection.ts';
-import { policiesOf } from '../../review/policies.ts';
+import { policiesOf, withSharedMasks } from '../../review/policies.ts';
 import { findPlanViolations, type PlannedWrite, rejectViolations } from '../../review/violations.ts';
 
 export const move = clientCommand({
@@ -63,9 +63,10 @@ are never touched. If an application keeps writing the old names, those keys are
     const policies = await policiesOf(client);
     const violations = await findPlanViolations(client, policies, plannedWritesOf(mover));
     if (violations.length > 0) return rejectViolations('move', violations);
+    const masks = await withSharedMasks(client, policies, [from, to]);
     const loss = await describeUnprotected(
-      { prefix: from, policies },
-      { prefix: to, policies },
+      { prefix: from, policies: masks },
+      { prefix: to, policies: masks },
       mover.originals(),
     );
     if (loss !== undefined) printNote(invocation, `move: warning: ${loss}`);

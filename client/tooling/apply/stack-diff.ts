@@ -16,7 +16,7 @@ import {
   mergedMembersOf,
   type Texts,
 } from '../../../config/engine/environment.ts';
-import { changedPathsOf, Excerpts } from '../../config/excerpts.ts';
+import { changedPathsOf, Excerpts, withoutIndex } from '../../config/excerpts.ts';
 
 export interface WrittenLayer {
   readonly prefix: string;
@@ -102,6 +102,7 @@ class PathOwners {
       isValue(before) &&
       isValue(after) &&
       this.#owners.get(path) === prefix &&
+      withoutIndex(path) === path &&
       !this.#objects.has(path) &&
       !parentsOf(path).some(parent => this.#owners.has(parent))
     );

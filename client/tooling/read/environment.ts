@@ -144,12 +144,12 @@ function adviseOnly(name: string): string {
   return `write ${excerpt(ONLY_MARK + name)} to read the stored keys alone`;
 }
 
-/** The base from which a layer inherits a value at a key, as far as the user may read the layer and its bases. */
-export async function findInheritedSource(
+/** The value that a layer inherits at a key, as far as the user may read the layer and its bases. */
+export async function findInheritedValue(
   client: Client,
   key: string,
   { rev, ...options }: ReadOptions & { readonly rev?: number | undefined },
-): Promise<string | undefined> {
+): Promise<FlatMember | undefined> {
   // These reads take the mode of the caller, which may have to work without a leader.
   const getBaseKey = async (layer: string) => {
     const entry = await client.get(baseKeyOf(layer), options).catch(ignoreUnreadable);
@@ -170,7 +170,7 @@ export async function findInheritedSource(
   const stack = (await readStack(layer, source).catch(ignoreUnreadable)) ?? [];
   const member = mergedMembersOf(stack, parsePlainJson).get(key.slice(layer.length));
   const isValue = member?.key !== undefined && typedTextOf(member) !== 'null';
-  return isValue && member.layer !== layer ? member.layer : undefined;
+  return isValue && member.layer !== layer ? member : undefined;
 }
 
 /**

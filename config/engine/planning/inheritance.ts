@@ -9,7 +9,7 @@ import { chainOf, isBaseKey, layerAround } from '../../document/base.ts';
 import { type ListedMember, OutlineIndex } from '../../document/outline-index.ts';
 import { parentsOf } from '../../document/paths.ts';
 import { parsePlainJson } from '../../document/tree.ts';
-import { type LayerTexts, mergedMembersOf, sharedPatternsOf, type Texts } from '../environment.ts';
+import { asMasks, type LayerTexts, mergedMembersOf, sharedPatternsOf, type Texts } from '../environment.ts';
 import type { PlanPolicy, Target, Version } from './goals.ts';
 
 interface InheritedValue extends Version {
@@ -41,9 +41,8 @@ export class Inheritance {
         layer,
         chain.map(prefix => layerTextsOf(prefix, prefix === layer ? entries : baseEntries)),
       );
-      for (const { sensitive = [], encrypt = [], ...place } of sharedPatternsOf([chain], policies))
-        if (place.prefix.startsWith(layer))
-          this.policies.push({ ...place, sensitive: [...sensitive, ...encrypt] });
+      const shared = sharedPatternsOf([chain], policies).filter(({ prefix }) => prefix.startsWith(layer));
+      this.policies.push(...shared.map(asMasks));
     }
   }
 

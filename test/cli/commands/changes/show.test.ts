@@ -175,6 +175,70 @@ describe(
       });
     });
 
+    slow.it('get with an identity names the key that has an inherited secret', async () => {
+      const identity = `--identity=${repository.path('own.key')}`;
+      const { err } = await cluster.run('get', '/canary/db/password', identity);
+      expect(err).to.include('raftline get /prod/db/password');
+    });
+
+    slow.it('the items of a list of properties that a later layer replaces are not inherited', async () => {
+      await writeRevision(cluster.client(), {
+        '/common/hosts[0]': 'a',
+        '/common/hosts[1]': 'b',
+        '/prod/hosts[0]': 'c',
+      });
+      const earlier = `--rev=${(await cluster.client().ping()).rev}`;
+      const { err } = await cluster.run('set', '/common/hosts[1]', 'bb');
+      expect(err).to.include('"/prod/" override');
+      expect({
+        shown: (await linesOf('show', '/prod/')).filter(line => line.startsWith('hosts')),
+        diff: await linesOf('diff', '/prod/', earlier),
+        rollback: (await cluster.run('rollback', '/prod/', earlier)).status,
+      }).to.deep.equal({ shown: ['hosts[0] c /prod/'], diff: [], rollback: 0 });
+    });
+
+    slow.it('show and diff mask the names inside a sensitive JSON value', async () => {
+      await cluster.client().setPolicy('/common/', { sensitive: ['api/keys'] });
+      await set('/common/api', '{"url":"x","keys":{"hunter2":"ann"}}');
+      const { rev: earlier } = await set('/prod/api/keys/public', 'bob');
+      await set('/common/api', '{"url":"x","keys":{"hunter3":"ann"}}');
+      expect({
+        section: await linesOf('show', '/prod/api/'),
+        diff: (await linesOf('diff', '/prod/', `--rev=${earlier}`)).slice(2),
+      }).to.deep.equal({
+        section: [
+          'url x /common/',
+          'keys (sensitive, not shown) /common/',
+          'keys/public (sensitive, not shown) /prod/',
+        ],
+        diff: ['~ api/keys: (sensitive)'],
+      });
+      expect((await linesOf('show', '/prod/api/keys/')).join()).to.not.include('hunter');
+      expect((await linesOf('diff', '/prod/', `--rev=${earlier}`, '--reveal')).join()).to.include('hunter3');
+    });
+
+    slow.it('an earlier state is masked by the bases that it had', async () => {
+      await cluster.client().setPolicy('/common/', { sensitive: ['pin'] });
+      const earlier = `--rev=${(await set('/prod/pin', 'hunter2')).rev}`;
+      await writeRevision(cluster.client(), { '/prod/pin': null, ...over('/prod/', undefined) });
+      for (const command of ['show', 'diff'])
+        expect((await linesOf(command, '/prod/', earlier)).join())
+          .to.include('pin')
+          .and.not.include('hunter2');
+    });
+
+    slow.it('a path that is secret in another layer is not copied out of the chain in silence', async () => {
+      await cluster.client().setPolicy('/prod/', { partial: true, sensitive: ['pin'] });
+      await set('/common/pin', 'hunter2');
+      const promote = ['promote', '/common/', '/plain/', '--yes'];
+      expect((await cluster.run(...promote)).err).to.include('1 sensitive key (pin) left alone');
+      for (const args of [
+        [...promote, '--include-encrypted'],
+        ['move', '/common/pin', '/other/pin'],
+      ])
+        expect((await cluster.run(...args)).err).to.include('masked');
+    });
+
     for (const [marking, holding] of [
       ['/common/', '/canary/'],
       ['/canary/', '/common/'],
