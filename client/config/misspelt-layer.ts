@@ -7,6 +7,7 @@ import { directoriesOf } from '../../config/document/outline.ts';
 import { describeFindings, type Finding } from '../../config/engine/findings.ts';
 import { editDistance } from '../../src/text/suggestions.ts';
 import { excerpt } from '../../src/wire/text.ts';
+import { inBackground } from '../connection/background.ts';
 import type { ClientContext } from '../context/context.ts';
 import { ignoring, localError } from '../errors.ts';
 import { OPTIONAL_MARK } from '../views/layer-names.ts';
@@ -48,7 +49,7 @@ export async function findSlips(context: ClientContext, names: readonly string[]
 /** For `settings`, which may start on its defaults, but not because of a slip. */
 export async function rejectSlips(context: ClientContext, prefixes: readonly string[]): Promise<void> {
   // The settings are loaded, so an outage that begins now must not keep the application from starting.
-  const [slip] = await findSlips(context, prefixes).catch(() => []);
+  const [slip] = await inBackground(() => findSlips(context, prefixes)).catch(() => []);
   if (slip === undefined) return;
   const prefix = prefixes.find(name => context.canonicalKey(name).startsWith(slip.keys[0] as string));
   const advice =
