@@ -9,8 +9,8 @@ module.exports = {
   recursive: true,
   require: [
     join(__dirname, 'tools/build/mocha-setup.mjs'),
-    join(__dirname, 'dist/test/shared/leak-check.js'),
-    join(__dirname, 'dist/test/shared/cpu-time.js'),
+    join(__dirname, 'test/shared/leak-check.ts'),
+    join(__dirname, 'test/shared/cpu-time.ts'),
   ],
-  reporter: join(__dirname, 'dist/test/shared/reporter.js'),
+  reporter: join(__dirname, 'test/shared/reporter.ts'),
 };

@@ -12,7 +12,7 @@ export function isClone(): boolean {
 }
 
 /** Brings a target of the build up to date, and resolves with its log. Rejects with the compiler's errors. */
-export async function rebuild(target: 'modules' | 'program' | 'page'): Promise<string> {
+export async function rebuild(target: 'program' | 'page'): Promise<string> {
   try {
     const { stderr } = await promisify(execFile)(process.execPath, [REBUILD_SCRIPT, target]);
     return stderr.trim();

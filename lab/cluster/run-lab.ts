@@ -92,10 +92,12 @@ export async function runLab(kind: LabKind, settings: LabSettings): Promise<numb
     hasFixedPorts: isFixed,
     ...(kind.isProduction ? { hasEtcd: true } : { minFreePorts: SMALL_SERVER_PORTS }),
     ...(data && { data }),
-    ...(isClone() && {
-      nodeFlags: () => ['--enable-source-maps'],
-      compileEdits: async () => output.onBuild(await rebuild(kind.isProduction ? 'program' : 'modules')),
-    }),
+    // A small server runs its source.
+    ...(isClone() &&
+      kind.isProduction && {
+        nodeFlags: () => ['--enable-source-maps'],
+        compileEdits: async () => output.onBuild(await rebuild('program')),
+      }),
     onEnd: node => output.onEnd(node),
     onOutput: (node, line) => output.onStandardOutput(node, line),
     onLine: (node, line) => output.onStandardError(node, line),

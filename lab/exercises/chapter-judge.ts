@@ -2,7 +2,7 @@
 import { colourise } from '../../cli/program/output.ts';
 import { openTasks } from './chapter.ts';
 import type { ChapterExercise } from './exercise.ts';
-import { type Attempt, isPassed, judge, runInWorker, type Verdict, withAttempt } from './judge.ts';
+import { type Attempt, isPassed, judge, runInWorker, sourcesOf, type Verdict } from './judge.ts';
 import { NOT_WRITTEN } from './not-written.ts';
 import { describeFailures, paragraph } from './report.ts';
 
@@ -20,25 +20,24 @@ export async function judgeChapter(
   if (signal?.aborted) return false;
   for (const line of ['', ...describeProgress(exercise, attempt, rules)]) print(line);
   if (!isPassed(rules)) return false;
-  return withAttempt(exercise, attempt, async tree => {
-    for (const [activity, tests] of [
-      [
-        'Checking safety and progress in scenarios, random faults and all short histories (can take minutes)',
-        exercise.safetyTests,
-      ],
-      ['Running real servers with your chapter', exercise.serverTests],
-    ] as const) {
-      print(`${activity} …`);
-      const job = { tree, tests, path: attempt.path, countsOnlyRules: true };
-      const verdict = await runInWorker(job, signal, { testTimeoutMs: SLOW_TEST_TIMEOUT_MS, graceMs: 0 });
-      if (signal?.aborted) return false;
-      if (isPassed(verdict)) continue;
-      print(colourise('bad', verdict.error ?? 'This has found a mistake.'));
-      for (const line of describeFailures(verdict.failures)) print(line);
-      return false;
-    }
-    return true;
-  });
+  const sources = sourcesOf(exercise, attempt);
+  for (const [activity, tests] of [
+    [
+      'Checking safety and progress in scenarios, random faults and all short histories (can take minutes)',
+      exercise.safetyTests,
+    ],
+    ['Running real servers with your chapter', exercise.serverTests],
+  ] as const) {
+    print(`${activity} …`);
+    const job = { sources, tests, path: attempt.path, countsOnlyRules: true };
+    const verdict = await runInWorker(job, signal, { testTimeoutMs: SLOW_TEST_TIMEOUT_MS, graceMs: 0 });
+    if (signal?.aborted) return false;
+    if (isPassed(verdict)) continue;
+    print(colourise('bad', verdict.error ?? 'This has found a mistake.'));
+    for (const line of describeFailures(verdict.failures)) print(line);
+    return false;
+  }
+  return true;
 }
 
 /** How many rules hold, the mistakes in what is written, and what to write next. */

@@ -6,7 +6,7 @@ import { MUTANTS } from '../../sim/mutants/mutants.ts';
 import { applyPatch } from '../../sim/mutants/variants.ts';
 import { type MethodTask, ruleComment, withoutMethods } from './chapter.ts';
 
-export const PROJECT_ROOT = fileURLToPath(new URL('../../..', import.meta.url));
+export const PROJECT_ROOT = fileURLToPath(new URL('../..', import.meta.url));
 
 /** Tests that judge an exercise: all tests of a file, or some of them, or a scenario of the simulator. */
 export type TestSelection =
@@ -69,7 +69,7 @@ export type Exercise = RuleExercise | BugExercise | ChapterExercise;
 export const stageOf = ({ name }: Exercise): number => Number.parseInt(name, 10);
 
 export function fileOf(exercise: Exercise): string {
-  return exercise.kind === 'find the bug' ? mutantOf(exercise).file.replace(/\.js$/, '.ts') : exercise.file;
+  return exercise.kind === 'find the bug' ? mutantOf(exercise).file : exercise.file;
 }
 
 function mutantOf(exercise: BugExercise): Mutant {
@@ -102,8 +102,8 @@ function withoutRule(source: string, { file, code, stub, rule }: RuleExercise): 
 }
 
 /**
- * A mutant may differ from the source in white space, as the compiled code does. Where code is removed, the
- * preceding white space is removed too, since it would give the location away.
+ * A mutant may differ from the source in white space. Where code is removed, the preceding
+ * white space is removed too, since it would give the location away.
  */
 function withBug(source: string, exercise: BugExercise): string {
   const { file, find, replace } = mutantOf(exercise);

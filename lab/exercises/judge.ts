@@ -1,10 +1,10 @@
 import { execFile } from 'node:child_process';
-import { rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { Worker } from 'node:worker_threads';
-import { type TransformFailure, transform } from 'esbuild';
-import { makeVariant } from '../../sim/mutants/variants.ts';
-import { type Exercise, fileOf, PROJECT_ROOT, rebaseImports, testsOf } from './exercise.ts';
+import { type TransformFailure, transformSync } from 'esbuild';
+import type { Sources } from '../../sim/mutants/loader.ts';
+import { directoryOf, type Exercise, fileOf, PROJECT_ROOT, rebaseImports, testsOf } from './exercise.ts';
 import type { TestResult, WorkerJob, WorkerReport } from './test-worker.ts';
 
 /** The result of an attempt: how many tests ran, and which failed. */
@@ -19,11 +19,10 @@ export function isPassed({ tests, failures, error }: Verdict): boolean {
   return error === undefined && failures.length === 0 && tests > 0;
 }
 
-/** The compiled code that any test of an exercise may need, besides the product. */
-const TEST_DIRECTORIES = ['tools/shared', 'test/shared', 'test/stages'];
-/** Holds this process's temporary copies of the build. `npm run learn` removes the directory on exit. */
-export const BUILD_COPIES_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
-const WORKER_URL = new URL('./test-worker.js', import.meta.url);
+/** Holds this process's temporary files. `npm run learn` removes the directory on exit. */
+export const SCRATCH_DIR = join(PROJECT_ROOT, '.raftline', 'learn', String(process.pid));
+const PRELOAD_URL = new URL('./preload.ts', import.meta.url);
+const WORKER_URL = new URL('./test-worker.ts', import.meta.url);
 /** If one test takes this long, the learner's code is assumed to hang. */
 const TEST_TIMEOUT_MS = 30_000;
 /** The time limit after the first failure. Without a leader, most tests would run until their timeout. */
@@ -31,7 +30,7 @@ const GRACE_AFTER_FAILURE_MS = 5_000;
 /** Random schedules in each randomized test. The test suite runs more, but these catch every stub. */
 const SCHEDULES = '15';
 
-let copyCount = 0;
+let runCount = 0;
 
 /** The learner's file, and the project directory that its imports are relative to. */
 export interface Attempt {
@@ -43,79 +42,37 @@ export interface Attempt {
   readonly tsconfigDir?: string;
 }
 
-/**
- * Makes a copy of the compiled program with the learner's file in the place of the original, and removes it after use. The
- * project itself is not changed. Throws a `SyntaxError` if the file cannot be compiled.
- */
-export async function withAttempt<T>(
-  exercise: Exercise,
-  attempt: Attempt,
-  use: (tree: string) => Promise<T>,
-): Promise<T> {
-  const code = await compileAttempt(exercise, attempt);
-  copyCount += 1;
-  const root = join(BUILD_COPIES_DIR, String(copyCount));
-  const tests = testsOf(exercise).flatMap(selection =>
-    'file' in selection && !selection.file.startsWith('stages/') ? [`test/${dirname(selection.file)}`] : [],
-  );
-  try {
-    const tree = makeVariant(root, [], [...TEST_DIRECTORIES, ...tests]);
-    // Some tests read scenario files or a schema from the source tree.
-    for (const directory of ['test', 'stages'])
-      symlinkSync(join(PROJECT_ROOT, directory), join(root, directory), 'junction');
-    const target = join(tree, fileOf(exercise).replace(/\.ts$/, '.js'));
-    rmSync(target); // the target is a link to the project's own file, which must not be overwritten
-    writeFileSync(target, code);
-    return await use(tree);
-  } finally {
-    rmSync(root, { recursive: true, force: true, maxRetries: 5 });
-  }
+/** The learner's file in the place of the original. The project itself is not changed. */
+export function sourcesOf(exercise: Exercise, { text, directory }: Attempt): Sources {
+  return { [fileOf(exercise)]: rebaseImports(text, directory, directoryOf(exercise)) };
 }
 
-export async function compileAttempt(
-  exercise: Exercise,
-  { text, directory, path }: Attempt,
-): Promise<string> {
-  const options = { verbatimModuleSyntax: true, useDefineForClassFields: true };
+/** Node.js would report the error with the path of the original file. */
+function findSyntaxError({ text, path }: Attempt): string | undefined {
   try {
-    const { code } = await transform(text, {
-      loader: 'ts',
-      target: 'node26',
-      sourcemap: 'inline',
-      sourcefile: path,
-      tsconfigRaw: { compilerOptions: options },
-      logLevel: 'silent',
-    });
-    return rebaseImports(code, directory, dirname(fileOf(exercise))).replace(
-      /(\bfrom\s*"\.[^"\n]*)\.ts"/g,
-      '$1.js"',
-    );
+    transformSync(text, { loader: 'ts', logLevel: 'silent' });
+    return undefined;
   } catch (error) {
     const [first] = (error as TransformFailure).errors ?? [];
     if (first === undefined) throw error;
-    throw new SyntaxError(
-      `line ${first.location?.line}: ${first.text}\n  ${first.location?.lineText.trim()}`,
-    );
+    const { line, lineText = '' } = first.location ?? {};
+    return `${basename(path)} cannot be compiled. line ${line}: ${first.text}\n  ${lineText.trim()}`;
   }
 }
 
 /** Runs the tests of an exercise with the learner's file, until they finish or the signal aborts. */
 export async function judge(exercise: Exercise, attempt: Attempt, signal?: AbortSignal): Promise<Verdict> {
-  try {
-    const typeErrors = checkTypes(attempt);
-    // A chapter's progress is the number of rules that hold, so all of its tests have to run.
-    const isChapter = exercise.kind === 'write the chapter';
-    const job = { tests: testsOf(exercise), path: attempt.path, countsOnlyRules: isChapter };
-    const limits = { graceMs: isChapter ? 'unlimited' : GRACE_AFTER_FAILURE_MS } as const;
-    const verdict = await withAttempt(exercise, attempt, tree =>
-      runInWorker({ ...job, tree }, signal, limits),
-    );
-    return { ...verdict, error: verdict.error ?? (await typeErrors) };
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-    const errorMessage = `${basename(attempt.path)} cannot be compiled. ${error.message}`;
-    return { tests: 0, failures: [], error: errorMessage };
-  }
+  const syntaxError = findSyntaxError(attempt);
+  if (syntaxError !== undefined) return { tests: 0, failures: [], error: syntaxError };
+  const typeErrors = checkTypes(attempt);
+  // A chapter's progress is the number of rules that hold, so all of its tests have to run.
+  const isChapter = exercise.kind === 'write the chapter';
+  const sources = sourcesOf(exercise, attempt);
+  const job = { sources, tests: testsOf(exercise), path: attempt.path, countsOnlyRules: isChapter };
+  const verdict = await runInWorker(job, signal, {
+    graceMs: isChapter ? 'unlimited' : GRACE_AFTER_FAILURE_MS,
+  });
+  return { ...verdict, error: verdict.error ?? (await typeErrors) };
 }
 
 /** The type errors in the learner's file; undefined if there are none. */
@@ -144,8 +101,19 @@ export function runInWorker(
   { testTimeoutMs = TEST_TIMEOUT_MS, graceMs = GRACE_AFTER_FAILURE_MS }: TimeLimits = {},
 ): Promise<Verdict> {
   return new Promise(resolve => {
+    runCount += 1;
+    const sourcesFile = join(SCRATCH_DIR, `sources-${runCount}.json`);
+    mkdirSync(SCRATCH_DIR, { recursive: true });
+    writeFileSync(sourcesFile, JSON.stringify(job.sources));
     // test/shared/search.ts reads SAVE_HISTORIES. A saved history would be replayed without the learner's code.
-    const env = { ...process.env, SCHEDULES, SAVE_HISTORIES: '0', RAFTLINE_TEST: '' };
+    const env = {
+      ...process.env,
+      SCHEDULES,
+      SAVE_HISTORIES: '0',
+      RAFTLINE_TEST: '',
+      LEARNERS_SOURCES: sourcesFile,
+      NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} --import=${PRELOAD_URL}`,
+    };
     const worker = new Worker(WORKER_URL, { workerData: job, env });
     const servers = new Set<number>();
     const killServers = () => servers.forEach(killProcess);
@@ -164,6 +132,7 @@ export function runInWorker(
       worker.terminate().then(() => {
         killServers();
         process.off('exit', killServers);
+        rmSync(sourcesFile, { force: true });
         resolve({ tests, failures, error: errorMessage });
       });
     };

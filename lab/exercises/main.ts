@@ -9,7 +9,7 @@ import { EXERCISES } from './catalog.ts';
 import { linesToWrite } from './chapter.ts';
 import { judgeChapter } from './chapter-judge.ts';
 import { type Exercise, fileOf, scenarioOf, sourceOf, stageOf } from './exercise.ts';
-import { BUILD_COPIES_DIR, isPassed, judge, type Verdict } from './judge.ts';
+import { isPassed, judge, SCRATCH_DIR, type Verdict } from './judge.ts';
 import { type ReplayServer, serveReplay } from './replay.ts';
 import { describeFailures, MAX_LINE_CHARS } from './report.ts';
 import { Workspace } from './workspace.ts';
@@ -246,7 +246,7 @@ async function main(args: readonly string[]): Promise<number> {
   return 0;
 }
 
-process.on('exit', () => rmSync(BUILD_COPIES_DIR, { recursive: true, force: true, maxRetries: 5 }));
+process.on('exit', () => rmSync(SCRATCH_DIR, { recursive: true, force: true, maxRetries: 5 }));
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
   process.on(signal, () => process.exit(128 + constants.signals[signal]));
 process.exit(await main(process.argv.slice(2)));

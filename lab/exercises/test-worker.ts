@@ -1,18 +1,18 @@
 import type { ChildProcess } from 'node:child_process';
 import { subscribe } from 'node:diagnostics_channel';
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { resolve as resolvePath } from 'node:path';
 import { parentPort, workerData } from 'node:worker_threads';
 import Mocha from 'mocha';
+import type { Sources } from '../../sim/mutants/loader.ts';
 import { countsAsRule, violatedPropertyOf } from './choices.ts';
 import type { TestSelection } from './exercise.ts';
 import { describeError, withoutAdvice } from './findings.ts';
 
-/** The compiled program with the learner's file in it, and the tests to run there. */
+/** The learner's file, and the tests to run with it. */
 export interface WorkerJob {
-  readonly tree: string;
+  readonly sources: Sources;
   readonly tests: readonly TestSelection[];
-  /** The path of the learner's file, as it appears in stack traces. */
+  /** The path of the learner's file, as the learner knows it. */
   readonly path: string;
   /** Omits the results that only compare the learner's code with ours. */
   readonly countsOnlyRules?: boolean;
@@ -48,13 +48,10 @@ export interface TestResult {
 export type WorkerReport =
   { readonly starting: string } | TestResult | 'done' | { readonly pid: number; readonly isRunning: boolean };
 
-type SimulatorScenarios = typeof import('../../sim/scenarios/scenarios.ts');
-
 const report = (event: WorkerReport) => parentPort?.postMessage(event);
 
-async function playScenario(tree: string, name: string): Promise<void> {
-  const module = await import(pathToFileURL(join(tree, 'sim', 'scenarios', 'scenarios.js')).href);
-  const { playScenario: play } = module as SimulatorScenarios;
+async function playScenario(name: string): Promise<void> {
+  const { playScenario: play } = await import('../../sim/scenarios/scenarios.ts');
   report({ starting: name });
   const violation = play(name);
   report({
@@ -66,9 +63,9 @@ async function playScenario(tree: string, name: string): Promise<void> {
   });
 }
 
-async function runFile(tree: string, selection: Extract<TestSelection, { file: string }>): Promise<void> {
+async function runFile(selection: Extract<TestSelection, { file: string }>): Promise<void> {
   const mocha = new Mocha({ reporter: SilentReporter, timeout: 0 });
-  mocha.addFile(join(tree, 'test', `${selection.file}.test.js`));
+  mocha.addFile(resolvePath(import.meta.dirname, '../../test', `${selection.file}.test.ts`));
   await mocha.loadFilesAsync();
   if (selectTests(mocha.suite, selection) === 0)
     throw new Error(`no matching test in test/${selection.file}.test.ts`);
@@ -127,8 +124,9 @@ function causeOf(error: Error | undefined): Error | undefined {
 
 /** The line of the learner's file that an error came from, if it did. */
 function locationOf(error: Error | undefined): string | undefined {
-  const { path } = workerData as WorkerJob;
-  const [, line] = causeOf(error)?.stack?.replaceAll('\\', '/').split(`${path}:`) ?? [];
+  const { sources, path } = workerData as WorkerJob;
+  const [original = path] = Object.keys(sources);
+  const [, line] = causeOf(error)?.stack?.replaceAll('\\', '/').split(`${original}:`) ?? [];
   return line && `${path}:${Number.parseInt(line, 10)}`;
 }
 
@@ -137,10 +135,9 @@ subscribe('child_process', message => {
   child.on('spawn', () => report({ pid: child.pid as number, isRunning: true }));
   child.on('exit', () => report({ pid: child.pid as number, isRunning: false }));
 });
-process.setSourceMapsEnabled(true);
-const { tree, tests } = workerData as WorkerJob;
+const { tests } = workerData as WorkerJob;
 for (const selection of tests) {
-  if ('scenario' in selection) await playScenario(tree, selection.scenario);
-  else await runFile(tree, selection);
+  if ('scenario' in selection) await playScenario(selection.scenario);
+  else await runFile(selection);
 }
 report('done');

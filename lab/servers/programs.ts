@@ -13,7 +13,7 @@ export function serverDirectoryOf(stage: number): string {
   return readdirSync(STAGES_DIRECTORY).find(entry => entry.startsWith(prefix)) ?? '';
 }
 
-/** The path of a stage's compiled server.ts. */
+/** The path of a stage's server.ts. */
 export function serverOf(stage: number): string {
-  return join(STAGES_DIRECTORY, serverDirectoryOf(stage), 'server.js');
+  return join(STAGES_DIRECTORY, serverDirectoryOf(stage), 'server.ts');
 }

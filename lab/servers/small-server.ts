@@ -5,7 +5,7 @@ import { Observer } from './observer.ts';
 import type { RouteTable } from './preload.ts';
 import { serverOf } from './programs.ts';
 
-const PRELOAD = new URL('preload.js', import.meta.url).href;
+const PRELOAD = new URL('preload.ts', import.meta.url).href;
 
 export interface SmallServerOptions extends ProcessOptions {
   readonly stage: number;

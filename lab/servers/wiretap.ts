@@ -39,7 +39,7 @@ function parseMessage(line: string): PeerMessage | undefined {
   }
 }
 
-const SCHEMA = fileURLToPath(new URL('../../../stages/3-protobuf/peers.proto', import.meta.url));
+const SCHEMA = fileURLToPath(new URL('../../stages/3-protobuf/peers.proto', import.meta.url));
 
 /** RFC 9113 §3.4 and §4.1. A frame's header starts with its length in three bytes, and its type. */
 const HTTP2_PREFACE_BYTES = 24;

@@ -1,10 +1,10 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Message } from '../../src/raft/messages.ts';
+import { PACKAGE } from '../../src/wire/version.ts';
 import { messageOf } from '../checks/violation.ts';
 import type { CoreCluster, MakeCore } from '../core/core-cluster.ts';
 import { Scenario, shorterBatchesOf } from '../core/scenario.ts';
-import { DIST_DIR } from '../mutants/variants.ts';
 import { IDS, keyOf } from './equality.ts';
 import { STAGE_DIRECTORIES } from './open-core.ts';
 import { ReplayError } from './search.ts';
@@ -121,7 +121,7 @@ function describeNode(cluster: CoreCluster, id: string): string[] {
 export function saveCounterexample(stage: number, { error, lines, script }: Counterexample): string[] {
   const name = `counterexample-${stage}`;
   const file = `test/${STAGE_DIRECTORIES[stage]}/scenarios/${name}.txt`;
-  const path = join(DIST_DIR, '..', file);
+  const path = join(PACKAGE.directory, file);
   // Writing the same text again would make `npm test -- --watch` start over for ever.
   if (!existsSync(path) || readFileSync(path, 'utf8') !== script) writeFileSync(path, script);
   return [

@@ -1,8 +1,9 @@
 import { join } from 'node:path';
 import { compileFunction } from 'node:vm';
 import { build, type Plugin, stop } from 'esbuild';
+import { PACKAGE } from '../../src/wire/version.ts';
 import type { MakeCore } from '../core/core-cluster.ts';
-import { DIST_DIR, type Patch, patchedFile } from '../mutants/variants.ts';
+import { type Patch, patchedSources } from '../mutants/variants.ts';
 
 export const STAGE_DIRECTORIES: Readonly<Record<number, string>> = {
   6: 'stages/6-election',
@@ -11,12 +12,12 @@ export const STAGE_DIRECTORIES: Readonly<Record<number, string>> = {
 };
 
 /**
- * Loads a copy of a stage's compiled core in which each `#field` is an ordinary `_field`. The search can then compare
+ * Loads a copy of a stage's core in which each `#field` is an ordinary `_field`. The search can then compare
  * whole states, including any field that a student adds, and the chapters need no code for that.
  */
 export async function loadOpenCore(stage: number, bug?: Patch): Promise<MakeCore> {
   const { outputFiles } = await build({
-    entryPoints: [join(DIST_DIR, `${STAGE_DIRECTORIES[stage]}/raft.js`)],
+    entryPoints: [join(PACKAGE.directory, `${STAGE_DIRECTORIES[stage]}/raft.ts`)],
     bundle: true,
     globalName: 'wiring',
     write: false,
@@ -31,8 +32,10 @@ function plant(bug: Patch): Plugin {
   return {
     name: 'plant',
     setup: ({ onLoad }) =>
-      onLoad({ filter: /\.js$/ }, ({ path }) =>
-        path === join(DIST_DIR, bug.file) ? { contents: patchedFile(bug) } : undefined,
+      onLoad({ filter: /\.ts$/ }, ({ path }) =>
+        path === join(PACKAGE.directory, bug.file)
+          ? { contents: patchedSources([bug])[bug.file] ?? '', loader: 'ts' }
+          : undefined,
       ),
   };
 }

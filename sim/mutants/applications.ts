@@ -1,26 +1,26 @@
 import type { Mutant } from './mutant.ts';
 
-const CLUSTER_TIME_FILE = 'server/replica/leases/cluster-time.js';
+const CLUSTER_TIME_FILE = 'server/replica/leases/cluster-time.ts';
 
 /** Bugs in the order of requests, transactions, sessions, leases and watches. */
 export const APPLICATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a request does not wait for writes that the client sent before it',
-    file: 'server/api/lines/pipeline.js',
+    file: 'server/api/lines/pipeline.ts',
     find: '(route === undefined || route !== this.#route)',
     replace: 'route !== this.#route && route !== undefined',
     caughtBy: 'a client never reads older data than it has already seen',
   },
   {
     name: 'a session evicts a result that its client has not received',
-    file: 'server/state/commands.js',
+    file: 'server/state/commands.ts',
     find: 'sessions.dropResultsThrough(existing, answered)',
     replace: 'sessions.dropResultsThrough(existing, answered && seq - 1)',
     caughtBy: 'a session evicts only the results that its client has received',
   },
   {
     name: 'a failed transaction is applied in part',
-    file: 'server/state/transaction.js',
+    file: 'server/state/transaction.ts',
     find: `yield* rollBack(store, lastId);
         return outcome;`,
     replace: 'if (store.hasChanged)\n            store.commit();\n        return outcome;',
@@ -28,14 +28,14 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the removal of many keys is visible before it is complete',
-    file: 'server/state/commands.js',
+    file: 'server/state/commands.ts',
     find: 'const copy = new Store(store);',
     replace: 'const copy = store;',
     caughtBy: 'reads and watches see the removal of many keys as one step',
   },
   {
     name: 'a session expires at a different time on each node',
-    file: 'server/state/sessions.js',
+    file: 'server/state/sessions.ts',
     find: 'if (isDue(deadlineOf(session), now))',
     replace: 'if (isDue(deadlineOf(session) - (globalThis.lives = (globalThis.lives ?? 0) + 1) * 100, now))',
     caughtBy: 'a session that is in use expires at no node',
@@ -63,14 +63,14 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a watch that resumes at another node misses what happened meanwhile',
-    file: 'server/replica/watches/watch-registry.js',
+    file: 'server/replica/watches/watch-registry.ts',
     find: 'Math.max(1, from ?? rev + 1)',
     replace: 'Math.max(1, from ?? 0, rev + 1)',
     caughtBy: 'a watch resumes at another node without a gap',
   },
   {
     name: 'a follower applies entries before they are committed',
-    file: 'server/replica/replica.js',
+    file: 'server/replica/replica.ts',
     find: 'applier.add(ready.committed);',
     replace: `const early = this.core.state.role === 'leader' ? [] : ready.entries;
         applier.add([...new Set([...ready.committed, ...early])].filter(({ index }) => index > this.core.state.lastApplied));`,

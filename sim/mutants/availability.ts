@@ -1,20 +1,20 @@
 import type { Mutant } from './mutant.ts';
 
-const ADDRESSES_FILE = 'client/connection/addresses.js';
-const STALL_POLL_FILE = 'server/replica/cluster/stall-poll.js';
+const ADDRESSES_FILE = 'client/connection/addresses.ts';
+const STALL_POLL_FILE = 'server/replica/cluster/stall-poll.ts';
 
 /** Bugs that lose no data, but keep a healthy majority from serving. */
 export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'availability: each attempt to connect starts a lookup, and waits for it',
-    file: 'src/ports/resolver.js',
-    find: 'promptAnswer(name) {',
-    replace: 'promptAnswer(name) { return lookUpAll(this.#host.network, name);',
+    file: 'src/ports/resolver.ts',
+    find: 'promptAnswer(name: string): Promise<Addresses> {',
+    replace: 'promptAnswer(name: string): Promise<Addresses> { return lookUpAll(this.#host.network, name);',
     caughtBy: 'nodes and clients reconnect by name while no name server answers',
   },
   {
     name: 'availability: a node dials the address in its own log, however old that is',
-    file: 'server/peers/peers.js',
+    file: 'server/peers/peers.ts',
     find: 'inbound.member > view.latestConfigIndex',
     replace: 'false',
     caughtBy: 'a node that was down finds a leader that has moved meanwhile',
@@ -29,7 +29,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'availability: a stopping node refuses the clients that it has released',
-    file: 'server/net/frontend.js',
+    file: 'server/net/frontend.ts',
     find: 'const isOverLimit =',
     replace: 'if (this.isStopping) return void socket.destroy(); const isOverLimit =',
     caughtBy: { run: 'applications', property: 'a stopping node serves until it closes' },
@@ -40,10 +40,10 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     find: 'return this.#health.isDiskFast',
     replace: 'return false',
     morePatches: [
-      { file: 'stages/8-membership/raft.js', find: 'this.election.onLinkUp(peer);', replace: '' },
+      { file: 'stages/8-membership/raft.ts', find: 'this.election.onLinkUp(peer);', replace: '' },
     ],
     caughtBy: {
-      file: 'test/sim/stall-poll.test.js',
+      file: 'test/sim/stall-poll.test.ts',
       title: 'ends a back-off when a partition heals without a new connection',
     },
   },
@@ -53,7 +53,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     find: 'asker === leader',
     replace: 'false',
     morePatches: [
-      { file: 'stages/6-election/election.js', find: 'from === this.#state.leader', replace: 'false' },
+      { file: 'stages/6-election/election.ts', find: 'from === this.#state.leader', replace: 'false' },
     ],
     caughtBy: 'writes and locks outlast a follower that keeps pausing for 2100 to 2500 ms',
   },
@@ -63,7 +63,7 @@ export const AVAILABILITY_MUTANTS: readonly Mutant[] = [
     find: 'hasUncommittedEntry || this.#health.isUnheard',
     replace: 'false',
     caughtBy: {
-      file: 'test/sim/stall-poll.test.js',
+      file: 'test/sim/stall-poll.test.ts',
       title: 'replaces a leader whose disk hangs while the path from n1 to n3 is cut',
     },
   },

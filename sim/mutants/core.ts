@@ -1,8 +1,8 @@
 import type { Mutant } from './mutant.ts';
 
-const ELECTION_FILE = 'stages/6-election/election.js';
-const REPLICATION_FILE = 'stages/4-log-replication/replication.js';
-const HEARTBEATS_FILE = 'stages/5-heartbeats/heartbeats.js';
+const ELECTION_FILE = 'stages/6-election/election.ts';
+const REPLICATION_FILE = 'stages/4-log-replication/replication.ts';
+const HEARTBEATS_FILE = 'stages/5-heartbeats/heartbeats.ts';
 
 /** Bugs in elections, replication and linearizable reads. */
 export const CORE_MUTANTS: readonly Mutant[] = [
@@ -36,11 +36,11 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the election timeout does not back off',
-    file: 'stages/6-election/backoff.js',
+    file: 'stages/6-election/backoff.ts',
     find: '2 ** failedElections',
     replace: '1',
     caughtBy: {
-      file: 'test/sim/slow-disks.test.js',
+      file: 'test/sim/slow-disks.test.ts',
       title: 'replaces its leader with fsyncs of 2000, 2000, 2000 ms',
     },
   },
@@ -85,7 +85,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     find: 'if (log.termAt(prevIndex) !== prevTerm)',
     replace: 'if (entries.length > 0 ? log.termAt(prevIndex) !== prevTerm : prevIndex > log.last.index)',
     caughtBy: {
-      file: 'test/stages/4-log-replication/append-entries.test.js',
+      file: 'test/stages/4-log-replication/append-entries.test.ts',
       title:
         'a follower rejects an empty AppendEntries whose previous entry has another term, and commits nothing',
     },

@@ -1,13 +1,13 @@
 import type { Mutant } from './mutant.ts';
 
-const STATE_FILE = 'src/raft/state.js';
-const CONFIGURATION_FILE = 'src/raft/configuration.js';
+const STATE_FILE = 'src/raft/state.ts';
+const CONFIGURATION_FILE = 'src/raft/configuration.ts';
 
 /** Bugs in bootstrap and membership changes. */
 export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node without data begins a cluster before the others have answered',
-    file: 'server/node/bootstrap.js',
+    file: 'server/node/bootstrap.ts',
     find: "return this.#observations.get(id)?.is === 'ready' || isEmptyMember;",
     replace: "return this.#observations.get(id)?.is !== 'member' || isEmptyMember;",
     caughtBy: 'nodes that have lost their data do not outvote the last copy',
@@ -15,9 +15,9 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {
     name: 'a learner counts',
     file: CONFIGURATION_FILE,
-    find: 'export function quorumOf({ voters, old }) {',
+    find: 'export function quorumOf({ voters, old }: Configuration): Quorum {',
     replace:
-      'export function quorumOf({ nodes, voters: some, old }) {\n    const voters = old === undefined ? Object.keys(nodes) : some;',
+      'export function quorumOf({ nodes, voters: some, old }: Configuration): Quorum {\n    const voters = old === undefined ? Object.keys(nodes) : some;',
     caughtBy: 'a learner does not count for a majority',
   },
   {
@@ -49,7 +49,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
     replace: 'this.#configurations.slice(0, -1)',
     // Each change waits for the previous one, so no log in a simulation has two configurations that can be truncated.
     caughtBy: {
-      file: 'test/stages/8-membership/paper.test.js',
+      file: 'test/stages/8-membership/paper.test.ts',
       title: 'a configuration whose entry is truncated is reverted, even if two are truncated at once',
     },
   },
@@ -62,7 +62,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a leader that is removed counts itself',
-    file: 'stages/4-log-replication/replication.js',
+    file: 'stages/4-log-replication/replication.ts',
     find: 'state.quorum.majorityValue(id =>',
     replace:
       '(state.quorum.has(state.id) ? state.quorum : new state.quorum.constructor([state.id, ...state.quorum.voters])).majorityValue(id =>',

@@ -11,7 +11,7 @@ export interface SeedSearch {
 }
 
 /**
- * A bug that is put into the compiled production code on purpose. It belongs here only if `npm run mutate` cannot
+ * A bug that is put into the production code on purpose. It belongs here only if `npm run mutate` cannot
  * generate it, or an exercise uses it.
  */
 export interface Mutant extends Patch {

@@ -1,17 +1,11 @@
-import { rmSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { NO_EXCEPTION_PROPERTY } from '../checks/violation.ts';
 import { CORES, forEachConcurrently, SEED_WORKER_OPTIONS, TaskWorker } from '../runner/pool.ts';
 import { SCENARIO_NAMES } from '../runner/scenarios.ts';
 import type { Finding, Task, TaskResult } from '../runner/task.ts';
 import { isSeedSearch, MAX_SEARCHED_SEEDS, type Mutant } from './mutant.ts';
-import { DIST_DIR, makeVariant } from './variants.ts';
+import { patchedSources } from './variants.ts';
 
-/** What the scenarios and tests import, besides the product. */
-const SHARED_DIRECTORIES = ['tools/shared', 'test/shared'];
-/** Tests of other modules import these too. */
-const STORE_FIXTURES = 'test/server/state';
+const WORKER_URL = new URL('worker.ts', import.meta.url);
 
 export interface MutantResult {
   readonly mutant: Mutant;
@@ -20,26 +14,6 @@ export interface MutantResult {
   /** The wall-clock time, and the number of scenarios and seeds that were run. */
   readonly elapsedMs: number;
   readonly runs: number;
-}
-
-/** The directory of a test and its helpers, such as `test/server/replica`. */
-function moduleOf(testFile: string): string {
-  return dirname(testFile).split('/').slice(0, 3).join('/');
-}
-
-/** Calls `use` with a temporary copy of the compiled code that has the mutant applied. */
-async function withMutant<T>(mutant: Mutant, use: (tree: string) => Promise<T>): Promise<T> {
-  const root = join(DIST_DIR, 'planted', `${process.pid}-${mutant.name.replaceAll(/\W+/g, '-')}`);
-  const { caughtBy } = mutant;
-  const directories =
-    typeof caughtBy === 'object' && 'file' in caughtBy
-      ? [...SHARED_DIRECTORIES, STORE_FIXTURES, moduleOf(caughtBy.file)]
-      : SHARED_DIRECTORIES;
-  try {
-    return await use(makeVariant(root, [mutant, ...(mutant.morePatches ?? [])], directories));
-  } finally {
-    rmSync(root, { recursive: true, force: true });
-  }
 }
 
 /** Whether a simulator check caught the mutant. A plain exception counts only if it is the bug, since it exercises no check. */
@@ -65,32 +39,27 @@ export interface MutationOptions {
 }
 
 /** Runs tests against a mutant until one kills it. */
-export function testMutant(
+export async function testMutant(
   mutant: Mutant,
   { fallbackSeeds, skipsBaseline }: MutationOptions,
 ): Promise<MutantResult> {
-  return withMutant(mutant, async tree => {
-    const startedAt = performance.now();
-    // Disable source maps, whose loading takes a fifth of the time. Stack traces of mutants are not needed.
-    const worker = new TaskWorker(pathToFileURL(join(tree, 'sim/runner/worker.js')), {
-      ...SEED_WORKER_OPTIONS,
-      execArgv: [],
-    });
-    let runs = 0;
-    try {
-      for (const task of tasksFor(mutant, fallbackSeeds)) {
-        runs += 1;
-        const result = await worker.run(task);
-        if (!isKill(mutant, result)) continue;
-        const elapsedMs = performance.now() - startedAt;
-        if (skipsBaseline !== true) await assertPassesUnmutated(task);
-        return { mutant, killedBy: task, finding: result.finding, elapsedMs, runs };
-      }
-      return { mutant, elapsedMs: performance.now() - startedAt, runs };
-    } finally {
-      await worker.terminate();
+  const startedAt = performance.now();
+  const workerData = patchedSources([mutant, ...(mutant.morePatches ?? [])]);
+  const worker = new TaskWorker(WORKER_URL, { ...SEED_WORKER_OPTIONS, workerData });
+  let runs = 0;
+  try {
+    for (const task of tasksFor(mutant, fallbackSeeds)) {
+      runs += 1;
+      const result = await worker.run(task);
+      if (!isKill(mutant, result)) continue;
+      const elapsedMs = performance.now() - startedAt;
+      if (skipsBaseline !== true) await assertPassesUnmutated(task);
+      return { mutant, killedBy: task, finding: result.finding, elapsedMs, runs };
     }
-  });
+    return { mutant, elapsedMs: performance.now() - startedAt, runs };
+  } finally {
+    await worker.terminate();
+  }
 }
 
 function* tasksFor({ caughtBy }: Mutant, seeds: number | undefined): Generator<Task> {

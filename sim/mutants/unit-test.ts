@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url';
 import Mocha from 'mocha';
 
-/** A test: its compiled file below `dist`, and its title. */
+/** A test: the path of its file in the project, and its title. */
 export interface UnitTest {
   readonly file: string;
   readonly title: string;

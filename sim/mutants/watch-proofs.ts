@@ -7,19 +7,19 @@ const SEARCH: SeedSearch = { run: 'world', property: NO_EVENT_IS_SKIPPED };
 export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
   {
     name: 'a proof misses a compacted write that a retained event hides',
-    file: 'server/state/quiet-range.js',
+    file: 'server/state/quiet-range.ts',
     find: 'survivors.add(name, prev);',
     replace: ';',
     caughtBy: SEARCH,
   },
   {
     name: 'a proof misses the keys that were deleted with their lease',
-    file: 'server/state/store.js',
+    file: 'server/state/store.ts',
     find: 'if (entry === undefined) this.deletions.recordKey(',
     replace: 'if (entry === undefined && !events[0].prev?.lease) this.deletions.recordKey(',
     morePatches: [
       {
-        file: 'server/state/store.js',
+        file: 'server/state/store.ts',
         find: 'this.deletions.record(events,',
         replace: 'this.deletions.record(events.filter(({ prev }) => !prev?.lease),',
       },
@@ -28,14 +28,14 @@ export const WATCH_PROOF_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a proof takes a snapshot without a summary for one without deletions',
-    file: 'server/state/image.js',
+    file: 'server/state/image.ts',
     find: 'this.#store.deletions.forgetThrough(rev);',
     replace: ';',
     caughtBy: SEARCH,
   },
   {
     name: 'a proof after a crash lacks the deletions that were unmerged when the log was compacted',
-    file: 'server/state/deletion-summary.js',
+    file: 'server/state/deletion-summary.ts',
     find: 'entries: this.#entries().map(',
     replace: 'entries: this.#merged.map(',
     caughtBy: SEARCH,

@@ -1,11 +1,10 @@
 import { on } from 'node:events';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import type { Profiler } from 'node:inspector';
-import { SourceMap } from 'node:module';
 import { join, sep } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import { DIST_DIR } from '../mutants/variants.ts';
+import { PACKAGE } from '../../src/wire/version.ts';
+import type { CoverageJob, CoveredFile } from './coverage-worker.ts';
 import { SEED_WORKER_OPTIONS } from './pool.ts';
 import type { TaskResult } from './task.ts';
 
@@ -18,7 +17,7 @@ const DIRECTORIES = [
   'server/peers',
   'server/disk',
 ];
-/** A compiled line without code of its own: a comment, an import or closing brackets. */
+/** A line without code of its own: a comment, an import or closing brackets. */
 const NOT_CODE = /^\s*(\/\/|\/?\*|import |[\])};,\s]*$)/;
 
 export interface FileCoverage {
@@ -35,44 +34,41 @@ export async function measureCoverage(
   seeds: readonly number[],
   onResult: (result: TaskResult) => void,
 ): Promise<FileCoverage[]> {
-  const url = new URL('./coverage-worker.js', import.meta.url);
-  const worker = new Worker(url, { ...SEED_WORKER_OPTIONS, workerData: seeds });
-  let scripts: readonly Profiler.ScriptCoverage[] = [];
+  const url = new URL('./coverage-worker.ts', import.meta.url);
+  const workerData: CoverageJob = { seeds, files: DIRECTORIES.flatMap(sourcesIn) };
+  // Code from the compile cache has no counters for its blocks, and `stripTypeScriptTypes` is experimental.
+  const env = { ...process.env, NODE_DISABLE_COMPILE_CACHE: '1' };
+  const execArgv = ['--disable-warning=ExperimentalWarning'];
+  const worker = new Worker(url, { ...SEED_WORKER_OPTIONS, workerData, env, execArgv });
+  let files: readonly CoveredFile[] = [];
   for await (const [message] of on(worker, 'message')) {
-    if ('result' in message) {
-      scripts = message.result;
+    if (Array.isArray(message)) {
+      files = message;
       break;
     }
     onResult(message);
   }
   await worker.terminate();
-  return DIRECTORIES.flatMap(compiledFilesIn).map(file => {
-    const path = join(DIST_DIR, file);
-    const { functions = [] } = scripts.find(script => script.url === pathToFileURL(path).href) ?? {};
-    const ranges = functions.flatMap(({ ranges }) => ranges);
-    const map = new SourceMap(JSON.parse(readFileSync(`${path}.map`, 'utf8')));
-    return { file: file.replace(/\.js$/, '.ts'), ...coverageOf(readFileSync(path, 'utf8'), ranges, map) };
-  });
+  return files.map(({ file, code, ranges }) => ({ file, ...coverageOf(code, ranges) }));
 }
 
-function compiledFilesIn(directory: string): string[] {
-  return readdirSync(join(DIST_DIR, '..', directory), { recursive: true, encoding: 'utf8' })
+function sourcesIn(directory: string): string[] {
+  return readdirSync(join(PACKAGE.directory, directory), { recursive: true, encoding: 'utf8' })
     .filter(name => name.endsWith('.ts'))
-    .map(name => `${directory}/${name.replaceAll(sep, '/').replace(/\.ts$/, '.js')}`)
+    .map(name => `${directory}/${name.replaceAll(sep, '/')}`)
     .sort();
 }
 
-/** The coverage of a compiled file. V8's ranges are nested, and the innermost one has the count of a character. */
+/** The coverage of a file. V8's ranges are nested, and the innermost one has the count of a character. */
 export function coverageOf(
   text: string,
   ranges: readonly Profiler.CoverageRange[],
-  map?: SourceMap,
 ): Omit<FileCoverage, 'file'> {
   const isReached = new Uint8Array(text.length);
   const lengthOf = ({ startOffset, endOffset }: Profiler.CoverageRange) => endOffset - startOffset;
   for (const { startOffset, endOffset, count } of ranges.toSorted((a, b) => lengthOf(b) - lengthOf(a)))
     isReached.fill(Math.sign(count), startOffset, endOffset);
-  const missedLines = new Set<number>();
+  const missedLines: number[] = [];
   let [characters, reached, lineStart] = [0, 0, 0];
   for (const [number, line] of text.split('\n').entries()) {
     const indent = line.length - line.trimStart().length;
@@ -81,11 +77,9 @@ export function coverageOf(
     if (NOT_CODE.test(line)) continue;
     characters += flags.length;
     reached += flags.reduce((sum, flag) => sum + flag, 0);
-    if (!flags.includes(0)) continue;
-    const origin = map ? map.findEntry(number, indent + flags.indexOf(0)) : {};
-    missedLines.add(1 + ('originalLine' in origin ? Number(origin.originalLine) : number));
+    if (flags.includes(0)) missedLines.push(number + 1);
   }
-  return { characters, reached, missedLines: [...missedLines].sort((a, b) => a - b) };
+  return { characters, reached, missedLines };
 }
 
 /** Lists the lines that were not reached, and then the share of each directory that was. */

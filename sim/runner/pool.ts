@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os';
 import { Worker, type WorkerOptions } from 'node:worker_threads';
 import type { Task, TaskResult } from './task.ts';
 
-const WORKER_URL = new URL('./worker.js', import.meta.url);
+const WORKER_URL = new URL('./worker.ts', import.meta.url);
 
 /** Only ends an endless loop. A task takes seconds. */
 const TASK_TIMEOUT_MS = 600_000;

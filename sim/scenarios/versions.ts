@@ -1,7 +1,8 @@
 import { MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import { markCondition } from '../checks/ledger.ts';
-import { type Build, CURRENT_BUILD, nextBuild } from '../world/builds.ts';
+import { type Build, CURRENT_BUILD } from '../world/builds.ts';
+import { nextBuild } from '../world/next-build.ts';
 import type { SimNode } from '../world/sim-node.ts';
 import { hasEntriesAfter, lastIndexOf } from './entries.ts';
 import {

@@ -1,8 +1,9 @@
 import { MAX_FEATURE_LEVEL } from '../../server/state/command-levels.ts';
 import type { Request } from '../../src/wire/ops.ts';
 import type { Rng } from '../core/rng.ts';
-import { CURRENT_BUILD, nextBuild } from './builds.ts';
+import { CURRENT_BUILD } from './builds.ts';
 import { MS } from './event-loop.ts';
+import { nextBuild } from './next-build.ts';
 import type { SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 

@@ -30,10 +30,11 @@ import { Rng } from '../core/rng.ts';
 import { Timeline } from '../core/timeline.ts';
 import type { NetworkPath } from '../network/network-path.ts';
 import { ActivityMonitor } from './activities.ts';
-import { CURRENT_BUILD, nextBuild } from './builds.ts';
+import { CURRENT_BUILD } from './builds.ts';
 import { MS } from './event-loop.ts';
 import type { SlowHardware } from './hardware.ts';
 import { Machines } from './machines.ts';
+import { nextBuild } from './next-build.ts';
 import type { NodeEvents, NodeSettings, SimNode } from './sim-node.ts';
 
 export interface WorldOptions extends NodeSettings {

@@ -1,7 +1,7 @@
 /**
  * A complete key-value server: one JSON request per line over TCP, and one JSON reply per line back.
  *
- *     node dist/stages/0-kv/server.js 7001
+ *     node stages/0-kv/server.ts 7001
  *     echo '{"op":"set","key":"/app/db","value":"pg"}' | nc -w 1 127.0.0.1 7001
  *
  * The keys and the operations are in the core (src/kv) that all stages share. README.md explains what production adds.
@@ -20,7 +20,6 @@ import { failed, type Outcome, outcomeOfError } from '../../src/wire/reply.ts';
 import { LIMITS } from '../../src/wire/request-limits.ts';
 import { TELNET_TIMING_MARK } from '../../src/wire/telnet.ts';
 import { PART_OF_REQUEST, UnfinishedRequest } from '../../src/wire/unfinished-request.ts';
-import { isMain } from './is-main.ts';
 import { idOf, validate } from './request.ts';
 import { stop, stopWithoutPort } from './stop.ts';
 
@@ -122,10 +121,10 @@ export function execute(keys: Keyspace, request: Request, node: NodeFields = {})
   }
 }
 
-if (isMain(import.meta)) {
+if (import.meta.main) {
   const port = process.argv[2] ?? '7001';
   if (!/^\d+$/.test(port) || Number(port) > 65_535)
-    stop(`"${port}" is not a port; usage: server.js [PORT]`, 2);
+    stop(`"${port}" is not a port; usage: server.ts [PORT]`, 2);
   // There is no authentication, so the server listens on loopback only.
   const server = createKvServer().listen(Number(port), '127.0.0.1', () => {
     process.stdout.write(`listening on 127.0.0.1:${(server.address() as AddressInfo).port}\n`);

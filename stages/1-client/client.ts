@@ -1,7 +1,7 @@
 /**
  * A complete client for the server of stage 0, or for any raftline node.
  *
- *     node dist/stages/1-client/client.js 7001 '{"op":"get","key":"/app/db"}'
+ *     node stages/1-client/client.ts 7001 '{"op":"get","key":"/app/db"}'
  *
  * It adds three things to `nc`: ids that match replies to requests, a deadline, and retries where they are safe.
  */
@@ -13,7 +13,6 @@ import ndjson from 'ndjson';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { failed, type Outcome, type Success } from '../../src/wire/reply.ts';
-import { isMain } from '../0-kv/is-main.ts';
 import { stop } from '../0-kv/stop.ts';
 
 export interface Request {
@@ -143,7 +142,7 @@ class Connection {
   }
 }
 
-const USAGE = `usage: client.js PORT REQUEST…, as in client.js 7001 '{"op":"get","key":"/app/db"}'`;
+const USAGE = `usage: client.ts PORT REQUEST…, as in client.ts 7001 '{"op":"get","key":"/app/db"}'`;
 
 function parseRequest(line: string, offset: number): Request {
   try {
@@ -165,4 +164,4 @@ async function main([port = '', ...lines]: readonly string[]): Promise<void> {
 }
 
 // With a top-level `await`, `require` could not load this file.
-if (isMain(import.meta)) void main(process.argv.slice(2));
+if (import.meta.main) void main(process.argv.slice(2));

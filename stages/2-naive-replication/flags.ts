@@ -3,7 +3,7 @@ import minimist from 'minimist';
 import { type Address, type NodeAddress, parseAddress, parseNodes } from '../../src/wire/address.ts';
 import { stop } from '../0-kv/stop.ts';
 
-const USAGE = 'server.js --id n1 --nodes n1=HOST:PORT,n2=… [--listen HOST:PORT] [--data DIR] [--voters n1,…]';
+const USAGE = 'server.ts --id n1 --nodes n1=HOST:PORT,n2=… [--listen HOST:PORT] [--data DIR] [--voters n1,…]';
 
 const FIRST_STAGE_WITH_DATA = 4;
 

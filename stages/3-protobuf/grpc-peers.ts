@@ -19,8 +19,7 @@ import { decode } from './decode.ts';
 
 const debug = createDebug('raftline:peers');
 
-/** This file runs from dist, and the schema stays with the sources. */
-const SCHEMA = fileURLToPath(new URL('../../../stages/3-protobuf/peers.proto', import.meta.url));
+const SCHEMA = fileURLToPath(new URL('peers.proto', import.meta.url));
 const PeerClient = grpc.loadPackageDefinition(loadSync(SCHEMA)).Peer as grpc.ServiceClientConstructor;
 const DELIVER = PeerClient.service.Deliver as grpc.MethodDefinition<ProtobufMessage, object>;
 const MESSAGE_TYPE = protobuf.loadSync(SCHEMA).lookupType('Message');

@@ -519,7 +519,7 @@ describe('a client in a real process', () => {
 
   long.it('a closed client does not keep the process alive', async () => {
     const node = closeLater(await startNode(0));
-    const library = new URL('../../client/client.js', import.meta.url).href;
+    const library = new URL('../../client/client.ts', import.meta.url).href;
     const program = `
         import { connect } from ${JSON.stringify(library)};
         const client = connect(${JSON.stringify(node.address)}, { timeout: 50_000 });

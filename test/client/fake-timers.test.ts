@@ -13,11 +13,11 @@ const PROGRAM = `
   for (const name of ['setTimeout', 'setInterval', 'setImmediate', 'queueMicrotask']) globalThis[name] = () => {};
   globalThis.performance = { now: () => 0 };
   Date.now = () => 0;
-  const { connect } = await import(${moduleUrl('../../client/client.js')});
+  const { connect } = await import(${moduleUrl('../../client/client.ts')});
   const client = connect('127.0.0.1:' + server.address().port, { timeout: 50 });
   console.log(await client.get('/').then(() => 'replied', () => 'timed out'));
 
-  const { notifyListeners } = await import(${moduleUrl('../../client/connection/notifications.js')});
+  const { notifyListeners } = await import(${moduleUrl('../../client/connection/notifications.ts')});
   process.on('uncaughtException', error => {
     console.log(error.message);
     process.exit();
@@ -29,7 +29,7 @@ const PROGRAM = `
 const PROGRAM_WITH_RESET_MOCKS = `
   import { createServer } from 'node:net';
   import { createInterface } from 'node:readline';
-  const { connect } = await import(${moduleUrl('../../client/client.js')});
+  const { connect } = await import(${moduleUrl('../../client/client.ts')});
   Date.now = performance.now = () => undefined;
   let pings = 0;
   const server = createServer(socket =>

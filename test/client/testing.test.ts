@@ -15,8 +15,8 @@ import { collectProcessWarnings } from '../shared/warnings.ts';
 
 /** The environment variable that sets the temporary directory. */
 const TEMP_DIR_VARIABLE = process.platform === 'win32' ? 'TEMP' : 'TMPDIR';
-const MODULE = new URL('../../client/testing.js', import.meta.url).href;
-const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
+const MODULE = new URL('../../client/testing.ts', import.meta.url).href;
+const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
 describe('startStore: a store for application tests', function () {
   this.timeout(90_000).slow(10_000);

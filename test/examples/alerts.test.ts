@@ -23,7 +23,7 @@ import { startNode } from '../shared/nodes.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
 
-const RULES = fileURLToPath(new URL('../../../examples/alerts.yaml', import.meta.url));
+const RULES = fileURLToPath(new URL('../../examples/alerts.yaml', import.meta.url));
 const LOOPBACK_ANY_PORT = { host: '127.0.0.1', port: 0 };
 /** How many hours the rules are evaluated on constant metrics. This exceeds the longest `for` of any rule. */
 const HOURS = 3;

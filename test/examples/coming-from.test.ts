@@ -15,7 +15,7 @@ import { PROGRAM } from '../shared/program.ts';
 import { collect } from '../shared/scripted-server.ts';
 import { skip } from '../shared/skip.ts';
 
-const PAGE = fileURLToPath(new URL('../../../docs/guides/migration.md', import.meta.url));
+const PAGE = fileURLToPath(new URL('../../docs/guides/migration.md', import.meta.url));
 
 /** A command that runs until Ctrl-C. */
 const LONG_RUNNING_COMMAND = /^(raftline|etcdctl) (watch|elect|register)\b/;

@@ -12,7 +12,7 @@ import { startNode } from '../shared/nodes.ts';
 import { skip } from '../shared/skip.ts';
 import { Runbook, readProjectFile } from './runbooks/runbook.ts';
 
-const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
+const directory = fileURLToPath(new URL('../../examples/', import.meta.url));
 const read = (file: string) => readFileSync(join(directory, file), 'utf8');
 
 describe('the files for deploying a node', () => {

@@ -8,7 +8,7 @@ import { long, RUNS_LONG_TESTS, sample, slow } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
-const directory = fileURLToPath(new URL('../../../examples/', import.meta.url));
+const directory = fileURLToPath(new URL('../../examples/', import.meta.url));
 
 /** The expected output of each example, line by line. */
 const EXAMPLES: Readonly<Record<string, readonly (string | RegExp)[]>> = {

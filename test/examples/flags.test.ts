@@ -9,7 +9,7 @@ import { TestCluster } from '../shared/test-cluster.ts';
 import { collectProcessWarnings } from '../shared/warnings.ts';
 
 const BANNER = '  banner: { state: ENABLED, variants: { a: first, b: second }, defaultVariant: a }\n';
-const root = new URL('../../../', import.meta.url);
+const root = new URL('../../', import.meta.url);
 const USER_IDS = Array.from({ length: 1_000 }, (_, index) => `user-${index}`);
 const AsyncFunction = (async () => {}).constructor as FunctionConstructor;
 

@@ -8,7 +8,7 @@ import { connect } from '../../client/client.ts';
 import { startStore, type TestStore } from '../../client/testing.ts';
 import { long } from '../shared/long.ts';
 
-const root = fileURLToPath(new URL('../../../', import.meta.url));
+const root = fileURLToPath(new URL('../../', import.meta.url));
 
 /** The JavaScript examples of a page, or of one of its sections. Those without imports assume a connected `client`. */
 function programsOf(page: string, heading?: string): string[] {

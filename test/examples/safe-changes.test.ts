@@ -6,8 +6,8 @@ import { long, RUNS_FULL_TESTS } from '../shared/long.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
-const guide = readFileSync(new URL('../../../docs/guides/safe-changes.md', import.meta.url), 'utf8');
-const reference = readFileSync(new URL('../../../docs/reference/documents.md', import.meta.url), 'utf8');
+const guide = readFileSync(new URL('../../docs/guides/safe-changes.md', import.meta.url), 'utf8');
+const reference = readFileSync(new URL('../../docs/reference/documents.md', import.meta.url), 'utf8');
 
 /** The guide makes 100,000. Fewer are enough to outlast the history. */
 const UNRELATED_WRITES = RUNS_FULL_TESTS ? 100_000 : 12_000;

@@ -166,11 +166,12 @@ long.describe('the first steps in a fresh clone', function () {
     for (const command of sample(['npm start 4', 'npx raftline lab 4'], 1))
       it(`in ${command}, a node that starts runs the edit, and errors cite the source`, async () => {
         const lab = await start(command, '--nodes', '1');
+        const isBundled = command.startsWith('npx');
         saveWith('const = 1;');
         expect(await lab.type('restart n1'))
           .to.include(addedLine)
-          .and.include('no node was started or stopped');
-        expect(await lab.type('status')).to.match(/n1 .* running/);
+          .and.include(isBundled ? 'no node was started or stopped' : 'SyntaxError');
+        expect(await lab.type('status')).to.match(isBundled ? /n1 .* running/ : /n1 .* ended/);
 
         saveWith("throw new Error('my edit');");
         expect(await lab.type('restart n1'))

@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { COMMAND_LEVELS } from '../../server/state/command-levels.ts';
 
-const directory = fileURLToPath(new URL('../../../test/released/', import.meta.url));
+const directory = fileURLToPath(new URL('../../test/released/', import.meta.url));
 
 const releases = readdirSync(directory).filter(name => existsSync(`${directory}${name}/levels.json`));
 

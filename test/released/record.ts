@@ -1,7 +1,7 @@
 /**
  * Records a release for `released.test.ts`, with the real programs of the release:
  *
- *     node dist/test/released/record.js FOLDER NAME [PROGRAM…]
+ *     node test/released/record.ts FOLDER NAME [PROGRAM…]
  *
  * FOLDER is a built clone of the release. `test/released/NAME/programs` has programs and scripts written for that
  * release. This script records their output, a small data directory, a backup, and the content of both. With PROGRAM
@@ -18,7 +18,7 @@ if (directory === undefined || name === undefined) {
   process.exit(2);
 }
 const clone = resolve(directory);
-const release = fileURLToPath(new URL(`../../../test/released/${name}/`, import.meta.url));
+const release = fileURLToPath(new URL(`../../test/released/${name}/`, import.meta.url));
 const { bin } = JSON.parse(readFileSync(join(clone, 'package.json'), 'utf8'));
 const program = join(clone, bin.raftline);
 
@@ -78,9 +78,7 @@ async function recordData(data: string): Promise<void> {
 
 /** Records the commands and fields that the release can log. Later additions need a higher feature level. */
 async function recordLevels(): Promise<void> {
-  const { COMMAND_LEVELS } = await import(
-    pathToFileURL(join(clone, 'dist/server/state/command-levels.js')).href
-  );
+  const { COMMAND_LEVELS } = await import(pathToFileURL(join(clone, 'server/state/command-levels.ts')).href);
   writeFileSync(join(release, 'levels.json'), `${JSON.stringify(COMMAND_LEVELS, null, 1)}\n`);
 }
 

@@ -11,7 +11,7 @@ import { PROGRAM, raftline } from '../shared/program.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
 import { contentOf, run, startNewCluster, withClient, withNode, withTempDirectory } from './release.ts';
 
-const releases = fileURLToPath(new URL('../../../test/released/', import.meta.url));
+const releases = fileURLToPath(new URL('../../test/released/', import.meta.url));
 const directoriesIn = (path: string) =>
   readdirSync(path, { withFileTypes: true }).flatMap(entry => (entry.isDirectory() ? [entry.name] : []));
 

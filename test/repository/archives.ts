@@ -1,11 +1,11 @@
-/* The two packages, each packed at most once. The tests run from dist, so it is packed as it is, without a rebuild. */
+/* The two packages, each packed at most once. Other tests run what is in dist, so it is packed without a rebuild. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { pack } from '../shared/npm.ts';
 
-const root = fileURLToPath(new URL('../../../', import.meta.url));
+const root = fileURLToPath(new URL('../../', import.meta.url));
 
 export class Archives {
   #directory: string | undefined;
@@ -23,7 +23,7 @@ export class Archives {
   /** The tarball of `raftline-client`. */
   async client(): Promise<string> {
     const { packClient } = await import(
-      new URL('../../../tools/build/client-package.mjs', import.meta.url).href
+      new URL('../../tools/build/client-package.mjs', import.meta.url).href
     );
     this.#client ??= packClient(root, this.#destination()) as string;
     return this.#client;

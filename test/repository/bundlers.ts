@@ -13,7 +13,7 @@ import { installPackages } from '../shared/npm.ts';
 import { skip } from '../shared/skip.ts';
 import type { Archives } from './archives.ts';
 
-const root = fileURLToPath(new URL('../../../', import.meta.url));
+const root = fileURLToPath(new URL('../../', import.meta.url));
 const TOOLS = ['webpack@5.114.4', 'jest@30.5.2'];
 const OPTIONAL_PACKAGES = ['age-encryption', 'ajv', 'ajv-formats', 're2js'];
 

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { findImportCycles, findImportPath, findViolations } from './layers.ts';
 
-const root = fileURLToPath(new URL('../../../', import.meta.url));
+const root = fileURLToPath(new URL('../../', import.meta.url));
 
 describe('the import rules of the source directories', () => {
   it('the directories import each other in one direction only', () => {

@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { long, slow } from '../shared/long.ts';
 
-const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
+const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /** The simulation comes first, since its time stands still while a child process lives. */
 const SAMPLES = ['misuses-simulation', 'leaves-resources', 'outlasts-timeout', 'tidy'];
 
@@ -14,7 +14,7 @@ interface Report {
 
 /** Runs Mocha on the files in `leak-samples`, with the configuration of the project. */
 function runSamples(flags: readonly string[]): Promise<Report> {
-  const files = SAMPLES.map(name => `dist/test/repository/leak-samples/${name}.js`);
+  const files = SAMPLES.map(name => `test/repository/leak-samples/${name}.ts`);
   const args = ['node_modules/mocha/bin/mocha.js', '--reporter', 'json', ...flags, ...files];
   return new Promise<string>(resolve =>
     execFile(process.execPath, args, { cwd: ROOT }, (_, out) => resolve(out)),
@@ -35,7 +35,7 @@ for (const [mode, flags, declare] of [
     function findingsOf(sample: string): string[] {
       const messages = report.failures
         .map(({ err }) => err.message)
-        .filter(text => text.includes(`${sample}.js:\n`));
+        .filter(text => text.includes(`${sample}.ts:\n`));
       return messages
         .flatMap(message => message.split(/\n {4}(?=a )/).slice(1))
         .map(finding =>

@@ -33,7 +33,7 @@ import { TestCluster } from '../shared/test-cluster.ts';
 import { Archives } from './archives.ts';
 import { testBundlers } from './bundlers.ts';
 
-const root = fileURLToPath(new URL('../../../', import.meta.url));
+const root = fileURLToPath(new URL('../../', import.meta.url));
 const INSTALLATION_GUIDE = readFileSync(join(root, 'docs/guides/installation.md'), 'utf8');
 /** The other packages that the examples and the documentation use. They are installed together to save time. */
 const EXAMPLE_DEPENDENCIES = [
@@ -84,7 +84,7 @@ describe('the files of the package', function () {
       'examples/certs/ca.key',
       'docs/draft.txt',
     ];
-    const builtFiles = ['dist/test/a.test.js', 'dist/server/state/store.js', 'dist/.tsbuildinfo'];
+    const builtFiles = ['dist/raftline.cjs.map', 'dist/.tsbuildinfo'];
     for (const file of [...expected, ...others, ...builtFiles, 'proto/notes', 'data/node.json', 'secret']) {
       mkdirSync(dirname(join(directory, file)), { recursive: true });
       writeFileSync(join(directory, file), 'x');
@@ -499,7 +499,7 @@ describe('the client-only package', function () {
 
   before(async function () {
     if (spawnSync('npm', ['--version']).error !== undefined) skip(this, 'needs npm');
-    script = await import(new URL('../../../tools/build/client-package.mjs', import.meta.url).href);
+    script = await import(new URL('../../tools/build/client-package.mjs', import.meta.url).href);
   });
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-small-'));

@@ -46,7 +46,7 @@ const OPS_NEEDING_SETUP = [
 const SERVICE_METHODS_HINT = 'the methods of the services in proto/raftline.proto';
 const FORWARDED_OPS_HINT = 'the operations of AnyRequest and AnyReply in proto/raftline.proto';
 
-const PROTOCOL = readFileSync(new URL('../../../PROTOCOL.md', import.meta.url), 'utf8');
+const PROTOCOL = readFileSync(new URL('../../PROTOCOL.md', import.meta.url), 'utf8');
 
 const namesField = (text: string, field: string) =>
   text.includes(`\`${field}\``) || text.includes(`"${field}":`);
@@ -118,7 +118,7 @@ describe('the gRPC schema and the line protocol', () => {
   }
 
   it('docs/reference/grpc.md has the gRPC status of every error', () => {
-    const page = readFileSync(new URL('../../../docs/reference/grpc.md', import.meta.url), 'utf8');
+    const page = readFileSync(new URL('../../docs/reference/grpc.md', import.meta.url), 'utf8');
     const listed = [...page.matchAll(/^\| `([A-Z_]+)` \| (`.*`) \|$/gm)].flatMap(([, name, codes = '']) =>
       codes.split(', ').map(code => [code.replaceAll('`', ''), name]),
     );
@@ -130,7 +130,7 @@ describe('the gRPC schema and the line protocol', () => {
   });
 
   it('every comment in proto/raftline.proto is self-contained', () => {
-    const schema = readFileSync(new URL('../../../proto/raftline.proto', import.meta.url), 'utf8');
+    const schema = readFileSync(new URL('../../proto/raftline.proto', import.meta.url), 'utf8');
     expect(schema.match(/^ *\/\/ (?:….*|.*…|As in .*)$/gm) ?? []).to.deep.equal([]);
   });
 

@@ -8,7 +8,7 @@ import { protocolExamples } from '../shared/protocol-examples.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
-const page = new URL('../../../PROTOCOL.md', import.meta.url);
+const page = new URL('../../PROTOCOL.md', import.meta.url);
 const text = readFileSync(page, 'utf8');
 const conversation = protocolExamples(page);
 

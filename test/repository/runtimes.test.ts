@@ -8,7 +8,7 @@ import { installPackages } from '../shared/npm.ts';
 import { makeScratchDirectory } from '../shared/scratch.ts';
 import { skip } from '../shared/skip.ts';
 
-const root = fileURLToPath(new URL('../../../', import.meta.url));
+const root = fileURLToPath(new URL('../../', import.meta.url));
 /** Uses what differs most between runtimes: sockets, timers, child processes and the end of the process. */
 const PROGRAM = `import { execFileSync } from 'node:child_process';
 import { connect } from './dist/client/client.js';

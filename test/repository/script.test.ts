@@ -23,8 +23,8 @@ import { full, long, slow } from '../shared/long.ts';
 import { isAlive } from '../shared/program.ts';
 import { skipWithoutProc } from '../shared/skip.ts';
 
-const root = fileURLToPath(new URL('../../../', import.meta.url));
-const BUILD_MESSAGE = /building the modules/;
+const root = fileURLToPath(new URL('../../', import.meta.url));
+const BUILD_MESSAGE = /building the library/;
 
 /** A run of tools/build/raftline.mjs in a scratch project with a few sources and this clone's packages. */
 class Script {
@@ -169,38 +169,36 @@ long.describe('tools/build/raftline.mjs', function () {
     expect(script.output).to.match(/lab\/a\.ts.*TS2322/);
   });
 
-  it('build restores missing files in dist, and deletes those without a source', async () => {
-    write('lab/a.ts', 'export const a = 1;\n');
-    write('lab/b.ts', 'export const b = 1;\n');
+  it('build restores a missing library, and deletes the modules without a source', async () => {
+    write('client/b.ts', 'export const b = 1;\n');
     await build();
-    rmSync(join(project, 'dist/lab/a.js'));
+    rmSync(join(project, 'dist/client/client.js'));
     expect(await build()).to.match(BUILD_MESSAGE);
-    expect(existsSync(join(project, 'dist/lab/a.js'))).to.equal(true);
-    rmSync(join(project, 'lab/b.ts'));
+    expect(existsSync(join(project, 'dist/client/client.js'))).to.equal(true);
+    rmSync(join(project, 'client/b.ts'));
     expect(await build()).to.match(BUILD_MESSAGE);
-    expect(existsSync(join(project, 'dist/lab/b.js'))).to.equal(false);
+    expect(existsSync(join(project, 'dist/client/b.js'))).to.equal(false);
   });
 
   it('build fails with a syntax error until the source is corrected', async () => {
-    write('lab/a.ts', 'export const a = ;\n');
+    write('client/a.ts', 'export const a = ;\n');
     for (const attempt of ['first', 'second']) {
       const script = new Script(project, ['build']);
       expect(await script.exit, attempt).not.to.equal(0);
-      expect(script.output).to.contain('lab/a.ts');
+      expect(script.output).to.contain('client/a.ts');
     }
-    write('lab/a.ts', 'export const a = 1;\n');
+    write('client/a.ts', 'export const a = 1;\n');
     await build();
   });
 
-  it('a syntax error in a test or tool stops the tests, but not the product', async () => {
+  it('a syntax error in a test stops the tests, but not the product', async () => {
     write('test/a.test.ts', 'export const a = ;\n');
-    write('tools/b.ts', 'export const b = ;\n');
     const start = new Script(project, ['start']);
     expect(await start.exit, start.output).to.equal(0);
-    await build('--product');
+    await build();
     const tests = new Script(project, ['test']);
     expect(await tests.exit).not.to.equal(0);
-    expect(tests.output).to.contain('test/a.test.ts').and.contain('tools/b.ts');
+    expect(tests.output).to.contain('test/a.test.ts');
   });
 
   it('a type error stops the check and the package, but not the tests', async () => {
@@ -227,21 +225,18 @@ long.describe('tools/build/raftline.mjs', function () {
     }
   });
 
-  it('a test run compiles only the edited file, and bundles the program only for a test that runs it', async () => {
-    write('test/plain.test.ts', "it('runs', () => {});\n");
+  it('a test run builds nothing, unless a test runs the program', async () => {
+    write('test/plain.test.ts', "import type {} from './path.ts';\nit('runs', () => {});\n");
     write('test/path.ts', "export const path = 'dist/raftline.cjs';\n");
     write('test/program.test.ts', "import './path.ts';\nit('runs', () => {});\n");
-    await build();
-    const compiledAt = () => statSync(join(project, 'dist/bin/client.js')).mtimeMs;
-    const before = compiledAt();
     const targetsOf = async (selector: string) => {
       const script = new Script(project, ['test', selector]);
       expect(await script.exit, script.output).to.equal(0);
       return script.output.match(/(?<=building the )\w+/g);
     };
     write('bin/serve.ts', 'export const edited = 1;\n');
-    expect(await targetsOf('plain')).to.deep.equal(['modules']);
-    expect(compiledAt()).to.equal(before);
+    expect(await targetsOf('plain')).to.equal(null);
+    expect(existsSync(join(project, 'dist'))).to.equal(false);
     expect(await targetsOf('program')).to.deep.equal(['program']);
     expect(readFileSync(join(project, 'dist/serve.cjs'), 'utf8')).to.contain('edited');
   });
@@ -280,21 +275,6 @@ long.describe('tools/build/raftline.mjs', function () {
       script.child.kill('SIGINT');
     }
     expect(await script.exit).to.equal(130);
-  });
-
-  it('builds of the product and of everything can alternate without leaving stale output', async () => {
-    write('test/a.test.ts', 'export {};\n');
-    for (const [value, flags] of [
-      [1, []],
-      [2, ['--product']],
-      [1, []],
-    ] as const) {
-      write('lab/a.ts', `export const a = ${value};\n`);
-      await build(...flags);
-      expect(readFileSync(join(project, 'dist/lab/a.js'), 'utf8')).to.contain(`a = ${value}`);
-      expect(existsSync(join(project, 'dist/test/a.test.js'))).to.equal(true);
-    }
-    expect(await build('--product')).to.equal('');
   });
 
   it('one of several simultaneous builds compiles, and the others wait', async () => {
@@ -684,7 +664,7 @@ long.describe('tools/build/raftline.mjs', function () {
       expect(await script.exit, script.output).to.equal(0);
     });
 
-    it('npx mocha builds, and runs a TypeScript file or all tests but the long ones @newest-npm', () => {
+    it('npx mocha runs a TypeScript file or all tests but the long ones @newest-npm', () => {
       write(
         'test/quick/c.test.ts',
         "import { slow } from '../shared/long.ts';\nslow.it('runs', () => {});\n",
@@ -725,10 +705,9 @@ long.describe('tools/build/raftline.mjs', function () {
 });
 
 long.describe("this clone's test files", () => {
-  it('all load through require, as npx mocha loads them @newest-npm', () => {
+  it('all load in one process, as npx mocha loads them @newest-npm', () => {
     const mocha = join(root, 'node_modules/mocha/bin/mocha.js');
-    // Naming a compiled file skips the build, which must not run beside other tests.
-    const args = [mocha, '--dry-run', 'test', 'dist/test/shared/long.js'];
+    const args = [mocha, '--dry-run', 'test'];
     const { status, stderr } = spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8' });
     expect(status, stderr).to.equal(0);
   });

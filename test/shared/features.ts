@@ -23,7 +23,7 @@ export const PASSWORD = 'battery staple';
 
 /** The path of a file that a release has written. */
 export function recordingOf(release: string, name: string): string {
-  return fileURLToPath(new URL(`../../../test/released/${release}/${name}`, import.meta.url));
+  return fileURLToPath(new URL(`../../test/released/${release}/${name}`, import.meta.url));
 }
 
 export function clientAs(cluster: TestCluster, user: string): Client {

@@ -14,9 +14,9 @@ import { type Origin, ResourceTracker } from './resource-tracker.ts';
 const GRACE_MS = 1_000;
 const POLL_INTERVAL_MS = 10;
 /** Files are real in a simulation too. A socket locks a directory, and a timer paces the closing of removed files. */
-const FILE_SYSTEM_FRAME = /\/server\/disk\/(data-directory|file-system)\.js/;
+const FILE_SYSTEM_FRAME = /\/server\/disk\/(data-directory|file-system)\.ts/;
 /** That timer serves the whole process, so it can run on through several files. It ends once the last file is closed. */
-const FILE_CLOSING_FRAME = /\/server\/disk\/file-system\.js/;
+const FILE_CLOSING_FRAME = /\/server\/disk\/file-system\.ts/;
 
 const ADVICE =
   'Stop what a test starts. In a simulation, use advance() and currentPlatform() for time and sockets.';

@@ -81,7 +81,7 @@ export async function forkNode(
   options: TestOptions = {},
   descriptors?: number,
 ): Promise<ForkedNode> {
-  const script = fileURLToPath(new URL('node-process.js', import.meta.url));
+  const script = fileURLToPath(new URL('node-process.ts', import.meta.url));
   const ulimitPrefix =
     descriptors === undefined ? [] : ['/bin/sh', '-c', `ulimit -n ${descriptors} && exec "$0" "$@"`];
   const command = [process.execPath, '--expose-gc', script, String(stage), JSON.stringify(options)];

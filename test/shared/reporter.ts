@@ -1,7 +1,6 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { SourceMap } from 'node:module';
+import { writeFileSync } from 'node:fs';
 import { relative, sep } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { fileURLToPath } from 'node:url';
 import Mocha, { type Hook, type MochaOptions, type Runner, type Suite, type Test } from 'mocha';
 import { breaksRule, describeBrokenRule, type Failure, mostBasicFirst } from './broken-rule.ts';
 import { cpuTimeIn } from './cpu-time.ts';
@@ -9,7 +8,7 @@ import { RUNS_LONG_TESTS } from './long.ts';
 
 const { Base } = Mocha.reporters;
 const EVENTS = Mocha.Runner.constants;
-const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
+const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /** How many failures a run of a whole stage prints with their stack traces. */
 const MAX_DETAILED_FAILURES = 3;
 /** How many of its most expensive files a run lists at its end. */
@@ -76,8 +75,6 @@ class PerFileReporter extends Base {
     });
     runner.on(EVENTS.EVENT_TEST_FAIL, (test, error) => {
       this.#tallyFor(test).failed += 1;
-      for (const part of [error, error.cause])
-        if (typeof part?.stack === 'string') part.stack = withSourcePositions(part.stack);
       const suite = test.titlePath().slice(0, -1).join(' › ');
       failures.push({ test, title: test.title, suite, file: this.#tallyFor(test).file, error });
       print(`  ${Base.color('fail', `${Base.symbols.err} ${test.titlePath().join(' › ')}`)}`);
@@ -166,25 +163,7 @@ class PerFileReporter extends Base {
 function nameOf(file: string): string {
   return relative(ROOT, file)
     .replaceAll(sep, '/')
-    .replace(/^(dist\/)?test\/|\.test\.[jt]s$/g, '');
-}
-
-/**
- * Replaces the positions in compiled files with those in their sources. Node's `--enable-source-maps` would do that for
- * every error, and would parse the map of every module in every worker, which slows down the tests.
- */
-function withSourcePositions(stack: string): string {
-  return stack.replace(/(?<![^\s()])([^\s()]+)\.js:(\d+):(\d+)/g, (position, file: string, line, column) => {
-    const mapUrl = file.startsWith('file:') ? new URL(`${file}.js.map`) : pathToFileURL(`${file}.js.map`);
-    if (!existsSync(mapUrl)) return position;
-    const origin = new SourceMap(JSON.parse(readFileSync(mapUrl, 'utf8'))).findOrigin(
-      Number(line),
-      Number(column),
-    );
-    if (!('fileName' in origin)) return position;
-    const source = relative('', fileURLToPath(new URL(origin.fileName, mapUrl)));
-    return `${source}:${origin.lineNumber}:${origin.columnNumber}`;
-  });
+    .replace(/^test\/|\.test\.ts$/g, '');
 }
 
 /** The first informative line of an error. An error from a worker is a plain object. */

@@ -14,7 +14,7 @@ import { Worker } from 'node:worker_threads';
 
 const PROJECT_URL = new URL('../..', import.meta.url).href;
 /** Its servers reserve ports until the process exits. */
-const PORT_RESERVATIONS_URL = `${PROJECT_URL}tools/shared/free-ports.js`;
+const PORT_RESERVATIONS_URL = `${PROJECT_URL}tools/shared/free-ports.ts`;
 const MIN_PRUNED_SIZE = 256;
 const MAX_FRAMES = 16;
 
@@ -36,7 +36,8 @@ export class Origin {
     const all = (this.#error.stack ?? '')
       .split('\n')
       .filter(line => /:\d+:\d+\)?$/.test(line) && !line.includes(import.meta.url));
-    const isOurs = (frame = '') => frame.includes(PROJECT_URL);
+    const isOurs = (frame = '') =>
+      frame.includes(PROJECT_URL) && !frame.includes(`${PROJECT_URL}node_modules/`);
     if (this.kind === 'timer' && !isOurs(all[0])) return [];
     if (this.kind === 'thread' && !isOurs(all.find(frame => !/[ (]node:/.test(frame)))) return [];
     if (all.some(frame => frame.includes(PORT_RESERVATIONS_URL))) return [];

@@ -15,8 +15,7 @@ const SEPARATOR = '\n---\n';
  * compared.
  */
 export function testScenarioFiles(testFile: string, makeCore: MakeCore): void {
-  // Scenarios are read from the source tree, whose layout dist mirrors.
-  const directory = new URL('scenarios/', testFile.replace('/dist/test/', '/test/'));
+  const directory = new URL('scenarios/', testFile);
   const files = readdirSync(directory).filter(file => file.endsWith('.txt'));
   if (files.length === 0) throw new Error(`there are no scenarios in ${fileURLToPath(directory)}`);
   for (const file of files) {

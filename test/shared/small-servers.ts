@@ -17,14 +17,14 @@ import { ScriptedPeer } from './small-server/scripted-peer.ts';
 
 /** Ports for nodes that join a cluster of stage 8. */
 const SPARE_PORTS = 2;
-const PRELOAD = pathToFileURL(join(serverOf(0), '../../../test/shared/small-server/preload.js')).href;
+const PRELOAD = pathToFileURL(join(serverOf(0), '../../../test/shared/small-server/preload.ts')).href;
 
 interface Options {
   /** The nodes to start; by default all founders. */
   readonly running?: readonly string[];
   /** The nodes get no ticks, so they send no heartbeats and never time out. */
   readonly isClockStopped?: boolean;
-  /** The path of a compiled server to run in place of the stage's own. */
+  /** The path of a server to run in place of the stage's own. */
   readonly server?: string;
 }
 

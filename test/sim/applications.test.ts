@@ -1,17 +1,15 @@
 import { execFileSync } from 'node:child_process';
-import { rmSync } from 'node:fs';
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { simulateApplications, simulateRecovery } from '../../sim/applications/simulate.ts';
-import { DIST_DIR, makeVariant } from '../../sim/mutants/variants.ts';
+import { importCopy } from '../../sim/mutants/loader.ts';
+import { patchedSources } from '../../sim/mutants/variants.ts';
 import { full, long, sampleSeeds, slow } from '../shared/long.ts';
 
-const SIMULATE = new URL('../../sim/applications/simulate.js', import.meta.url).href;
+const SIMULATE = new URL('../../sim/applications/simulate.ts', import.meta.url).href;
 
 /** A view that does not wait for its feeds to agree after one of them has been read. */
 const MIXING_VIEW = {
-  file: 'client/views/view.js',
+  file: 'client/views/view.ts',
   find: 'const isWhole = reachedRev >= this.#dueRev &&',
   replace: 'const isWhole = reachedRev >= 0 &&',
 };
@@ -47,17 +45,14 @@ describe('simulated applications', () => {
 
   full.it('a view that mixes revisions is caught', async function () {
     this.timeout(600_000);
-    const root = join(DIST_DIR, 'planted', `${process.pid}-mixing-view`);
-    try {
-      const tree = makeVariant(root, [MIXING_VIEW]);
-      const variant = await import(pathToFileURL(join(tree, 'sim/applications/simulate.js')).href);
-      let violation: Error | undefined;
-      for (let seed = 1; seed <= 100 && violation === undefined; seed += 1)
-        ({ violation } = await variant.simulateApplications(seed));
-      expect(violation?.message).to.include('no view mixes revisions');
-    } finally {
-      rmSync(root, { recursive: true, force: true });
-    }
+    const variant = await importCopy<{ simulateApplications: typeof simulateApplications }>(
+      'sim/applications/simulate.ts',
+      patchedSources([MIXING_VIEW]),
+    );
+    let violation: Error | undefined;
+    for (let seed = 1; seed <= 100 && violation === undefined; seed += 1)
+      ({ violation } = await variant.simulateApplications(seed));
+    expect(violation?.message).to.include('no view mixes revisions');
   });
 
   long.it('equal seeds give identical traces, also in another process', async function () {

@@ -1,5 +1,3 @@
-import { readFileSync } from 'node:fs';
-import { SourceMap } from 'node:module';
 import { expect } from 'chai';
 import { coverageOf, describeCoverage } from '../../sim/runner/coverage.ts';
 
@@ -13,20 +11,6 @@ describe('the coverage of seeds', () => {
     });
     const ranges = [range('missed', '}', 0), range('//', 'c;', 1), range('?? c', '?? c', 0)];
     expect(coverageOf(text, ranges)).to.deep.equal({ characters: 24, reached: 11, missedLines: [3, 5] });
-  });
-
-  it('missed lines are numbered as in the source, not as in the compiled file', () => {
-    const read = (path: string) => readFileSync(new URL(path, import.meta.url), 'utf8');
-    const text = read('../../sim/runner/coverage.js');
-    const startOffset = text.indexOf('worker.terminate');
-    const ranges = [
-      { startOffset: 0, endOffset: text.length, count: 1 },
-      { startOffset, endOffset: startOffset + 1, count: 0 },
-    ];
-    const map = new SourceMap(JSON.parse(read('../../sim/runner/coverage.js.map')));
-    const lines = read('../../../sim/runner/coverage.ts').split('\n');
-    const missed = coverageOf(text, ranges, map).missedLines.map(number => lines[number - 1]?.trim());
-    expect(missed).to.deep.equal(['await worker.terminate();']);
   });
 
   it('the report lists the missed lines of each file, and the share of each directory', () => {

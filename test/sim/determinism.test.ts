@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { simulate } from '../../sim/world/simulate.ts';
 import { long } from '../shared/long.ts';
 
-const SIMULATE = new URL('../../sim/world/simulate.js', import.meta.url).href;
+const SIMULATE = new URL('../../sim/world/simulate.ts', import.meta.url).href;
 
 /** Milliseconds of fault injection. */
 const duration = 1_000;

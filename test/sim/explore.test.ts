@@ -19,7 +19,7 @@ import { Raft } from '../../stages/8-membership/raft.ts';
 import { full, long, slow } from '../shared/long.ts';
 import { checkScenario } from '../shared/scenario-file.ts';
 
-const ELECTION_FILE = 'stages/6-election/election.js';
+const ELECTION_FILE = 'stages/6-election/election.ts';
 
 const searchesOf = (stage: number) => STAGE_SEARCHES.filter(bounds => bounds.stage === stage);
 
@@ -58,7 +58,7 @@ describe('the search of short histories', function () {
 
   full.it('finds a vote that a restart forgets', async () => {
     const bug = {
-      file: 'src/raft/state.js',
+      file: 'src/raft/state.ts',
       find: 'this.#vote = vote;',
       replace: 'this.#vote = { term: vote.term, votedFor: null };',
     };
@@ -84,7 +84,7 @@ describe('the search of short histories', function () {
 
   full.it('finds a snapshot that is installed without its last term', async () => {
     const bug = {
-      file: 'src/raft/state.js',
+      file: 'src/raft/state.ts',
       find: 'this.log.resetTo(snapshot)',
       replace: 'this.log.resetTo({ index, term: 0 })',
     };
@@ -93,7 +93,7 @@ describe('the search of short histories', function () {
 
   full.it('finds one quorum in a joint configuration', async () => {
     const bug = {
-      file: 'src/raft/configuration.js',
+      file: 'src/raft/configuration.ts',
       find: 'new Quorum(voters, old)',
       replace: 'new Quorum([...new Set([...voters, ...old])])',
     };
@@ -102,7 +102,7 @@ describe('the search of short histories', function () {
 
   full.it('finds Figure 8 with larger bounds', async () => {
     const bug = {
-      file: 'stages/4-log-replication/replication.js',
+      file: 'stages/4-log-replication/replication.ts',
       find: ' || log.termAt(index) !== state.term',
       replace: '',
     };

@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { long } from '../shared/long.ts';
 
-const MAIN = fileURLToPath(new URL('../../sim/main.js', import.meta.url));
+const MAIN = fileURLToPath(new URL('../../sim/main.ts', import.meta.url));
 
 long.describe('the command line of the simulator', () => {
   for (const [flag, value, message] of [

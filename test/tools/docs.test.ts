@@ -12,7 +12,7 @@ import { slow } from '../shared/long.ts';
 describe('the reference generator', () => {
   let page: string[];
   before(() => {
-    page = clientApiPage(fileURLToPath(new URL('../../client', import.meta.url)));
+    page = clientApiPage(fileURLToPath(new URL('../../dist/client', import.meta.url)));
   });
 
   it('the client API reference has a section for each member of the client', () => {

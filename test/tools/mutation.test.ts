@@ -7,15 +7,15 @@ import { instrument } from '../../tools/mutation/instrument.ts';
 import { TestRunner, type Verdict } from '../../tools/mutation/test-runner.ts';
 import { TestSelection } from '../../tools/mutation/test-selection.ts';
 import { TestThread } from '../../tools/mutation/test-thread.ts';
-import { ROOT } from '../../tools/mutation/workspace.ts';
+import { javaScriptOf, ROOT } from '../../tools/mutation/workspace.ts';
 import { long, slow } from '../shared/long.ts';
 
 const TEST_IMPORTS = `
   import assert from 'node:assert';
   import { spawn } from 'node:child_process';
   import { once } from 'node:events';
-  import { long } from '${new URL('../shared/long.js', import.meta.url)}';
-  import { advance, simulated, simulation } from '${new URL('../shared/simulated.js', import.meta.url)}';
+  import { long } from '${new URL('../shared/long.ts', import.meta.url)}';
+  import { advance, simulated, simulation } from '${new URL('../shared/simulated.ts', import.meta.url)}';
   import * as subject from './subject.mjs';`;
 
 const namesIn = (source: string) => instrument(source, 0).mutants.map(({ name }) => name);
@@ -65,9 +65,7 @@ describe('mutation testing', () => {
   slow.it('every mutant that is listed as equivalent exists', () => {
     const read = (path: string) => readFileSync(join(ROOT, path), 'utf8');
     for (const [file, reasons] of Object.entries<object>(JSON.parse(read('tools/mutation/equivalent.json'))))
-      expect(namesIn(read(`dist/${file.replace(/ts$/, 'js')}`)), file).to.include.members(
-        Object.keys(reasons),
-      );
+      expect(namesIn(javaScriptOf(file).code), file).to.include.members(Object.keys(reasons));
   });
 
   long.it('each mutant is reported as killed, endless, surviving or unreached', async () => {

@@ -19,7 +19,7 @@ import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { long } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
 
-const CLUSTER = fileURLToPath(new URL('cluster.js', import.meta.url));
+const CLUSTER = fileURLToPath(new URL('cluster.ts', import.meta.url));
 
 /** The libraries of Wine, where Debian installs them. */
 const LIBRARIES = '/usr/lib/x86_64-linux-gnu/wine/x86_64-windows';

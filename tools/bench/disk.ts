@@ -33,9 +33,7 @@ const SYNC_SAMPLES = 50;
  * Creates a data directory that is removed when this process exits. By default it is inside the project, because the
  * system's temporary directory may be in memory.
  */
-export function makeDirectory(
-  parent = fileURLToPath(new URL('../../../.raftline', import.meta.url)),
-): string {
+export function makeDirectory(parent = fileURLToPath(new URL('../../.raftline', import.meta.url))): string {
   mkdirSync(parent, { recursive: true });
   const directory = mkdtempSync(join(parent, 'bench-'));
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }));

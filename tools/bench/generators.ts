@@ -61,7 +61,7 @@ export class LoadGenerators {
     if (existing !== undefined) return existing;
     const child = GO_CLIENT_KINDS.some(kind => kind === clientKind)
       ? startGo()
-      : fork(fileURLToPath(new URL('load.js', import.meta.url)));
+      : fork(fileURLToPath(new URL('load.ts', import.meta.url)));
     this.#processes.set(clientKind, child);
     return child;
   }

@@ -30,7 +30,7 @@ class Node {
   }
 
   async start(): Promise<void> {
-    const script = fileURLToPath(new URL('scale-node.js', import.meta.url));
+    const script = fileURLToPath(new URL('scale-node.ts', import.meta.url));
     const execArgv = ['--expose-gc', '--max-old-space-size=4096'];
     this.#child = fork(script, ['7', JSON.stringify(this.#options)], { execArgv });
     const [address] = await once(this.#child, 'message');

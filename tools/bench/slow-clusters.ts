@@ -82,7 +82,7 @@ export function slowEtcd({ program, hasGoClient }: Etcd): SlowServer {
 
 /** Compiles slow-fsync.c into a directory, and returns the program's path. Throws if this machine cannot run it. */
 export function buildSlowFsync(directory: string): string {
-  const source = fileURLToPath(new URL('../../../tools/bench/slow-fsync.c', import.meta.url));
+  const source = fileURLToPath(new URL('../../tools/bench/slow-fsync.c', import.meta.url));
   const program = join(directory, 'slow-fsync');
   const run = (command: string, ...args: string[]): void => {
     const { status, error, stderr } = spawnSync(command, args, { encoding: 'utf8' });

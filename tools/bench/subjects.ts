@@ -19,7 +19,7 @@ export function echo(size: number): Subject {
   return {
     name: 'echo',
     start: async () => {
-      const script = fileURLToPath(new URL('echo.js', import.meta.url));
+      const script = fileURLToPath(new URL('echo.ts', import.meta.url));
       const { child, line: address } = await startProcess(process.execPath, [script, String(size)]);
       return { address, pids: [child.pid ?? 0], stop: () => stopProcess(child) };
     },

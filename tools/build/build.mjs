@@ -1,8 +1,8 @@
 // Builds the targets that are out of date. Each records the modification times of its inputs in a stamp file.
 import { execFileSync } from 'node:child_process';
-import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { bundleLibrary, bundleProgram, compileModules, outputOf } from './compile.mjs';
-import { buildConsole, CONSOLE_PAGE } from './console.mjs';
+import { copyFileSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { bundleLibrary, bundleProgram, compileLibrary } from './compile.mjs';
+import { buildConsole } from './console.mjs';
 import { install, isInstalled } from './install.mjs';
 import { takeLock } from './lock.mjs';
 import { buildPage } from './page.mjs';
@@ -13,50 +13,24 @@ import { at, fail, filesIn, log, root, tool } from './shell.mjs';
 /** @typedef {() => Promise<string[]>} Job Resolves with the inputs of its target. */
 /** @typedef {(stamp: Stamp) => Job | undefined} Rule The job that brings a target up to date, if it needs one. */
 
-/** What `npm start` runs and the packages contain. The lab uses parts of the simulator. */
-const PRODUCT_DIRECTORIES = ['src', 'stages', 'config', 'server', 'sim', 'client', 'cli', 'lab', 'bin'];
-const TEST_DIRECTORIES = ['tools', 'test'];
-export const SOURCE_DIRECTORIES = [...PRODUCT_DIRECTORIES, ...TEST_DIRECTORIES];
+/** The sources of the library's modules. */
+const LIBRARY_DIRECTORIES = ['src', 'config', 'client'];
 /** The inputs of every target. */
 const SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', ...filesIn('tools/build')];
 
 const TARGETS = {
-  modules: fileByFile(PRODUCT_DIRECTORIES),
-  tests: fileByFile(TEST_DIRECTORIES),
+  library: asWhole(['client/client.js', 'client/testing.js'], () => compileLibrary(librarySources())),
   program: asWhole(['raftline.cjs', 'keys.cjs', 'client.cjs', 'serve.cjs', 'program.cjs'], bundleProgram),
   page: asWhole(['page/index.html'], () => buildPage(root)),
   console: asWhole(['console/index.html'], () => buildConsole(root)),
   package: asWhole(['client/client.cjs', 'client/client.d.ts', 'raftline.1'], buildPackageFiles),
 };
 
-/** What `npm start` and `npx raftline` run. An error in a test or a tool does not stop them. @type {Target[]} */
-export const PRODUCT = ['modules', 'program', 'page', 'console'];
+/** What `npm start` and `npx raftline` run, and what a program in the clone imports as `raftline`. @type {Target[]} */
+export const PRODUCT = ['library', 'program', 'page', 'console'];
 
 const mtime = (/** @type {string} */ file) => statSync(at(file), { throwIfNoEntry: false })?.mtimeMs ?? 0;
-const sourcesIn = (/** @type {string[]} */ directories) =>
-  directories.flatMap(filesIn).filter(file => file.endsWith('.ts') && !file.startsWith(`${CONSOLE_PAGE}/`));
-
-/**
- * Compiles the sources that have changed, and deletes the output of those that are gone.
- * @param {string[]} directories
- * @returns {Rule}
- */
-function fileByFile(directories) {
-  return stamp => {
-    const sources = sourcesIn(directories);
-    const outputs = new Set(directories.flatMap(directory => filesIn(`dist/${directory}`)));
-    const changed = sources.filter(file => stamp[file] !== mtime(file) || !outputs.has(outputOf(file)));
-    const expected = new Set(sources.map(outputOf));
-    const orphans = [...outputs].filter(file => file.endsWith('.js') && !expected.has(file));
-    if (changed.length + orphans.length === 0) return undefined;
-    return async () => {
-      for (const file of orphans.flatMap(file => [file, `${file}.map`, file.replace(/js$/, 'd.ts')]))
-        rmSync(at(file), { force: true });
-      await compileModules(changed);
-      return sources;
-    };
-  };
-}
+const librarySources = () => LIBRARY_DIRECTORIES.flatMap(filesIn).filter(file => file.endsWith('.ts'));
 
 /**
  * Runs the job again if one of its inputs has changed, or one of these files is missing in dist.
@@ -72,7 +46,10 @@ function asWhole(outputs, job) {
   };
 }
 
-/** What only an installed package uses: the library's declarations and bundles, and the man page. */
+/**
+ * What only an installed package uses: the library's declarations and bundles, and the man page.
+ * @returns {Promise<string[]>}
+ */
 async function buildPackageFiles() {
   await tool('typescript/bin/tsc', '-p', 'tools/build/tsconfig.declarations.json');
   const handwritten = filesIn('client').filter(file => file.endsWith('.d.cts'));
@@ -82,7 +59,8 @@ async function buildPackageFiles() {
     at('dist', 'raftline.1'),
     execFileSync(process.execPath, [at('dist', 'raftline.cjs'), '--man']),
   );
-  return [...sourcesIn(PRODUCT_DIRECTORIES), ...handwritten];
+  // The man page comes from the program.
+  return [...librarySources(), ...handwritten, ...Object.keys(readStamp('program'))];
 }
 
 const STAMPS = at('dist', '.built-targets');

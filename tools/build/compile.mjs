@@ -1,11 +1,9 @@
-// Turns TypeScript into modules and bundles, with esbuild. Nothing here checks types: `npm run check` does.
-import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
+// Compiles the product with esbuild: the program starts faster from bundles, and Node.js does not strip the types of an
+// installed package. Nothing here checks types: `npm run check` does.
+import { chmodSync, existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
-import { at, root } from './shell.mjs';
-
-/** The compiled file of a source file. */
-export const outputOf = (/** @type {string} */ file) => `dist/${file.replace(/ts$/, 'js')}`;
+import { at, filesIn, root } from './shell.mjs';
 
 /**
  * Runs esbuild, and writes its output with the code passed through `finish`.
@@ -36,12 +34,18 @@ async function emit(options, finish) {
 const TYPESCRIPT_IMPORT = /((?:\bfrom |\bimport[ (]\s*)"\.[^"\n]*)\.ts"/g;
 
 /**
- * Compiles each file to a module of its own.
+ * Compiles each file to a module of its own, and deletes the modules whose source is gone. Resolves with the files.
  * @param {string[]} files
  */
-export async function compileModules(files) {
+export async function compileLibrary(files) {
   const options = { entryPoints: files, outdir: 'dist', outbase: '.', sourcemap: true };
   await emit(options, code => code.replace(TYPESCRIPT_IMPORT, '$1.js"'));
+  const directories = new Set(files.map(file => `dist/${file.split('/')[0]}`));
+  for (const output of [...directories].flatMap(filesIn)) {
+    const [, name] = /^dist\/(.+)\.(js|js\.map|d\.ts)$/.exec(output) ?? [];
+    if (name !== undefined && !existsSync(at(`${name}.ts`))) rmSync(at(output));
+  }
+  return files;
 }
 
 /**

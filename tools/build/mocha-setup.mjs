@@ -1,43 +1,30 @@
-// Mocha loads this first (.mocharc.cjs), so that `npx mocha test/src/wire/errors.test.ts` works, as editors run it.
-//
-// It builds what has changed, and then loads the compiled file in place of each TypeScript file. A loader such as tsx
-// would still need that build, since tests start nodes and workers from dist/. This way there is one copy of each module,
-// and a test behaves as it does under `npm test`. Debuggers show the sources, through the source maps.
-import { createRequire } from 'node:module';
+// Mocha loads this first (.mocharc.cjs), so that `npx mocha test/src/wire/errors.test.ts` behaves as `npm test` does.
+// Editors run that command.
 import { relative, sep } from 'node:path';
-import { outputOf } from './compile.mjs';
+import { shareCompileCache } from './compile-cache.mjs';
 import { CompleteRun } from './complete-run.mjs';
-import { at, root } from './shell.mjs';
+import { root } from './shell.mjs';
 import { settleEnvironment } from './test-environment.mjs';
-import { allSpecs, buildForTests, MOCHA } from './tests.mjs';
-import { isWatchFlag, testOnEachChange } from './watch.mjs';
+import { allSpecs, buildForTests, isWatchFlag, MOCHA, runOnEachSave } from './tests.mjs';
 
-const compiledFileOf = (/** @type {string} */ path) => outputOf(relative(root, path).replaceAll(sep, '/'));
 const args = process.argv.slice(2);
 
-// This never returns, so Mocha's own watcher does not start.
-if (args.some(isWatchFlag)) await testOnEachChange([MOCHA, ...args], { isGroup: true, cwd: process.cwd() });
+if (args.some(isWatchFlag)) process.exit(await runOnEachSave([MOCHA, ...args], process.cwd()));
 
-// `npm test` has already built, and names compiled files. A worker of a parallel run relies on its parent's build.
-const isBuilt = args.some(arg => arg.startsWith('dist/')) || process.env.MOCHA_WORKER_ID !== undefined;
-if (!isBuilt) {
+shareCompileCache();
+
+// `npm test` has done this already, and so has the parent of a worker.
+if (process.env.TESTS_BUILT_IN !== root) {
   const all = allSpecs();
-  const named = args.filter(arg => /\btest\b/.test(arg)).map(compiledFileOf);
+  const named = args.filter(arg => /\btest\b/.test(arg)).map(arg => relative(root, arg).replaceAll(sep, '/'));
   // A directory or a glob, which Mocha expands later, may stand for any test.
   await buildForTests(named.length > 0 && named.every(spec => all.includes(spec)) ? named : all);
+  // A named file runs all of its tests: test/shared/long.ts reads this variable.
+  if (args.some(arg => arg.endsWith('.test.ts'))) process.env.RAFTLINE_TEST ??= 'full';
 }
-
-// A named file runs all of its tests: test/shared/long.ts reads this variable.
-if (args.some(arg => arg.endsWith('.test.ts'))) process.env.RAFTLINE_TEST ??= 'full';
 
 // By now, Mocha has chosen whether its own report has colours.
 settleEnvironment();
-
-// Mocha loads test files with `require`, which can load ES modules on every supported version of Node.js.
-const require = createRequire(import.meta.url);
-require.extensions['.ts'] = (module, file) => {
-  module.exports = require(at(compiledFileOf(file)));
-};
 
 // A Mocha that a test starts inherits the variable, but has no channel to a pool.
 const isWorker = process.env.MOCHA_WORKER_ID !== undefined && process.send !== undefined;

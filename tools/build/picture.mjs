@@ -2,14 +2,9 @@
 //   npm run build && node tools/build/picture.mjs [FILE]
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
-
-const root = fileURLToPath(new URL('../..', import.meta.url));
-const load = (/** @type {string} */ path) => import(pathToFileURL(join(root, 'dist', path)).href);
-/** @type {typeof import('../../lab/cluster/page-server.ts')} */
-const { PageServer } = await load('lab/cluster/page-server.js');
-/** @type {typeof import('../../test/lab/web/browser.ts')} */
-const { openBrowser } = await load('test/lab/web/browser.js');
+import { PageServer } from '../../lab/cluster/page-server.ts';
+import { openBrowser } from '../../test/lab/web/browser.ts';
+import { root } from './shell.mjs';
 
 /** A fixed seed, so that every screenshot shows the same leaders. */
 const SEED = 7;

@@ -1,11 +1,11 @@
 // Runs `npm start`, `npm test`, `npm run check` and the other scripts. It first installs packages and builds, if necessary.
-// This is plain JavaScript because it runs before any build; `npm run check` checks its JSDoc types.
+// This is plain JavaScript, so that an older Node.js can say that it is too old; `npm run check` checks its JSDoc types.
 import { existsSync, rmSync } from 'node:fs';
 import { relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { build, PRODUCT } from './build.mjs';
-import { compileModules } from './compile.mjs';
+import { shareCompileCache } from './compile-cache.mjs';
 import { CONSOLE_PAGE } from './console.mjs';
 import { isInstalled, rejectInstallWithoutProgram } from './install.mjs';
 import { at, codeOf, exitOnFailure, fail, isWindows, log, npm, root, run, tool } from './shell.mjs';
@@ -18,41 +18,49 @@ if (Number.parseInt(process.versions.node, 10) < 26)
 /** @type {Target[]} */
 const PACKAGE = [...PRODUCT, 'package'];
 /** @type {Target[]} */
-const TOOLS = ['modules', 'tests', 'program'];
+const TOOLS = ['library', 'program'];
 
 // An interactive zsh and cmd.exe pass on the comment of a line that was pasted from the manual.
 const [command = '', ...rest] = process.argv.slice(2, [...process.argv, '#'].indexOf('#'));
-const load = (/** @type {string} */ path) => import(pathToFileURL(at('dist', path)).href);
 
-/** Exits when npm exits, since npm does not always forward signals. The `raftline` binary does this on its own. */
-async function endWithNpm() {
-  /** @type {typeof import('../../cli/program/npm.ts')} */
-  const npm = await load('cli/program/npm.js');
-  npm.endWithNpm();
+/**
+ * Installs and builds what is missing, and prepares this process to run sources. It then exits when npm exits, since npm
+ * does not always forward signals.
+ * @param {Target[]} targets
+ */
+async function prepareForSources(targets) {
+  await build(targets);
+  shareCompileCache();
+  const { endWithNpm } = await import('../../cli/program/npm.ts');
+  endWithNpm();
 }
 
 /**
- * Builds a program and runs it in this process, so that it gets the signals and the terminal, and sets the exit status.
- * @param {string} program its path in dist
- * @param {Target[]} targets
+ * Runs a program in this process, so that it gets the signals and the terminal, and sets the exit status.
+ * @param {string} program its path in the clone
  */
-async function runProgram(program, targets, args = rest) {
-  await build(targets);
-  if (program !== 'raftline.cjs') await endWithNpm();
-  process.argv = [process.execPath, at('dist', program), ...args];
-  await load(program);
+async function runHere(program, args = rest) {
+  process.argv = [process.execPath, at(program), ...args];
+  await import(pathToFileURL(at(program)).href);
+}
+
+/**
+ * @param {string} program
+ * @param {Target[]} targets what it needs to be built
+ */
+async function runSource(program, targets = []) {
+  await prepareForSources(targets);
+  await runHere(program);
 }
 
 async function runTests() {
-  // Only this module is compiled here, so that a syntax error elsewhere does not end a run with --watch.
-  await build([]);
-  if (!existsSync(at('dist/cli/program/npm.js'))) await compileModules(['cli/program/npm.ts']);
-  await endWithNpm();
+  await prepareForSources([]);
   exitOnFailure(await test(rest));
 }
 
 async function check() {
   await build([...TOOLS, 'package']); // the references are made from the package's declarations
+  shareCompileCache();
   // The lab's page refers to the declarations of the main project, which must therefore be `composite`. That makes tsc
   // incremental, but a check must not depend on what an earlier run has cached.
   for (const cache of ['.tsbuildinfo', '.tsbuildinfo-page', '.types'])
@@ -61,41 +69,40 @@ async function check() {
   for (const project of ['.', 'lab/web/page', CONSOLE_PAGE, 'tools/build'])
     await tool('typescript/bin/tsc', '-p', project);
   await tool('@biomejs/biome/bin/biome', 'ci', '.');
-  exitOnFailure(await run(process.execPath, [at('dist/tools/docs/main.js'), '--check']));
+  exitOnFailure(await run(process.execPath, [at('tools/docs/main.ts'), '--check']));
   // What the compiler does not check: the direction of imports, whether proto/ and PROTOCOL.md describe every operation,
   // whether its traits agree with its fields, whether an older node could get a command that it does not know, whether
   // the simulator generates every command, whether the memory test covers every operation, and whether each mutant still
   // applies.
+  process.env.TESTS_BUILT_IN = root;
   await tool(
     'mocha/bin/mocha.js',
-    'dist/test/repository/layers.test.js',
-    'dist/test/repository/links.test.js',
-    'dist/test/repository/parity.test.js',
-    'dist/test/src/wire/ops.test.js',
-    'dist/test/released/levels.test.js',
-    'dist/test/sim/generator.test.js',
-    'dist/test/server/memory/workloads.test.js',
-    'dist/test/sim/mutants.test.js',
+    'test/repository/layers.test.ts',
+    'test/repository/links.test.ts',
+    'test/repository/parity.test.ts',
+    'test/src/wire/ops.test.ts',
+    'test/released/levels.test.ts',
+    'test/sim/generator.test.ts',
+    'test/server/memory/workloads.test.ts',
+    'test/sim/mutants.test.ts',
   );
 }
 
 /** @param {string[]} flags */
 async function site(flags) {
-  await build(['modules']);
+  await prepareForSources([]);
   const { buildSite } = await import('./site.mjs');
   const directory = await buildSite(root);
   log(`the page is in ${relative(process.cwd(), directory) || '.'}; any web server can serve it`);
   if (!flags.includes('--serve')) return;
   await build(['page']);
-  /** @type {typeof import('../../lab/cluster/site-server.ts')} */
-  const { serveSite, SITE_PORT } = await load('lab/cluster/site-server.js');
+  const { serveSite, SITE_PORT } = await import('../../lab/cluster/site-server.ts');
   const port = flags.includes('--port') ? Number(flags[flags.indexOf('--port') + 1]) : SITE_PORT;
   try {
     log(`it is at ${await serveSite(port)} until Ctrl-C`);
   } catch (error) {
     fail(`port ${port} cannot be used (${codeOf(error)}): choose another with --port`);
   }
-  await endWithNpm();
 }
 
 const quoteForShell = (/** @type {string} */ word) =>
@@ -138,7 +145,7 @@ const usage = `usage: node tools/build/raftline.mjs COMMAND
   mutate [TARGET…] [FLAGS]  lists the one-line bugs that no test detects; see mutate --help
   site [--serve]            the page with the sandbox, the tour and the simulator, as static files in site/
   client [--branch NAME]    packs the client library alone; with --branch, also as a branch that npm can install
-  build [--force]           compiles what has changed; with --product, without the tests and tools`;
+  build [--force]           builds the program, the library and the pages, if they have changed`;
 
 /**
  * Flags that npm consumes unless `--` precedes them, so that `npm start --secure` would silently start an insecure
@@ -170,7 +177,6 @@ const FLAGS_CONSUMED_BY_NPM = [
   'tests',
   'budget',
   'file',
-  'product',
 ];
 
 /** npm runs this after an install in the clone, before it packs, and for `npx raftline` (newer versions only once). */
@@ -184,14 +190,16 @@ async function prepare() {
   await build(process.env.npm_command === 'exec' ? PRODUCT : PACKAGE);
 }
 
-const runSmallServers = () => runProgram('lab/servers/main.js', ['modules', 'program', 'page']);
+const runSmallServers = () => runSource('lab/servers/main.ts', ['page']);
 
 /** With a stage, `npm start` runs the small server of that lesson. The 3 in `--nodes 3` is no stage. */
-function start() {
+async function start() {
   const withValue = /** @type {const} */ ({ type: 'string' });
   const options = { nodes: withValue, port: withValue, data: withValue };
   const { positionals } = parseArgs({ args: rest, options, strict: false });
-  return positionals.length > 0 ? runSmallServers() : runProgram('raftline.cjs', PRODUCT, ['lab', ...rest]);
+  if (positionals.length > 0) return runSmallServers();
+  await build(PRODUCT);
+  await runHere('dist/raftline.cjs', ['lab', ...rest]);
 }
 
 /** @type {Record<string, () => Promise<void>>} */
@@ -200,19 +208,16 @@ const commands = {
   cluster: runSmallServers,
   test: runTests,
   check,
-  bench: () => runProgram('tools/bench/bench.js', TOOLS),
-  compat: () => runProgram('tools/compat/compat.js', TOOLS),
-  learn: () => runProgram('lab/exercises/main.js', ['modules', 'tests']),
-  sim: () => runProgram('sim/main.js', ['modules', 'tests']),
-  chaos: () => runProgram('tools/chaos/main.js', TOOLS),
-  docs: () => runProgram('tools/docs/main.js', [...TOOLS, 'package']),
-  mutate: () => runProgram('tools/mutation/main.js', [...PRODUCT, 'tests']),
+  bench: () => runSource('tools/bench/bench.ts', TOOLS),
+  compat: () => runSource('tools/compat/compat.ts', TOOLS),
+  learn: () => runSource('lab/exercises/main.ts'),
+  sim: () => runSource('sim/main.ts'),
+  chaos: () => runSource('tools/chaos/main.ts', TOOLS),
+  docs: () => runSource('tools/docs/main.ts', [...TOOLS, 'package']),
+  mutate: () => runSource('tools/mutation/main.ts', PRODUCT),
   site: () => site(rest),
   client: () => client(rest),
-  build: () =>
-    build(rest.includes('--product') ? PACKAGE : [...PACKAGE, 'tests'], {
-      isForced: rest.includes('--force'),
-    }),
+  build: () => build(PACKAGE, { isForced: rest.includes('--force') }),
   prepare,
 };
 if (!Object.hasOwn(commands, command)) {

@@ -43,11 +43,10 @@ export const npm = isWindows
  * Ctrl-C reaches each process of a console, and children end with their parent.
  * @param {string} command
  * @param {string[]} args
- * @param {{ isGroup?: boolean, until?: Promise<void>, cwd?: string, stdio?: import('node:child_process').StdioOptions }} options
- *   the command is stopped when `until` resolves
+ * @param {{ isGroup?: boolean, cwd?: string, stdio?: import('node:child_process').StdioOptions }} options
  * @returns {Promise<number>}
  */
-export function run(command, args, { isGroup = false, until, cwd = root, stdio = 'inherit' } = {}) {
+export function run(command, args, { isGroup = false, cwd = root, stdio = 'inherit' } = {}) {
   return new Promise(resolve => {
     /** @type {NodeJS.Signals | undefined} */
     let forwarded;
@@ -62,7 +61,6 @@ export function run(command, args, { isGroup = false, until, cwd = root, stdio =
     // Listen first, or a signal could end this process and leave the child running.
     for (const signal of signals) process.on(signal, forward);
     const child = spawn(command, args, { cwd, stdio, detached: isGroup && !isWindows });
-    void until?.then(() => child.kill());
     const done = (/** @type {number} */ code) => {
       for (const signal of signals) process.off(signal, forward);
       if (isGroup && !isWindows) killGroup(child, 'SIGKILL');

@@ -1,59 +1,74 @@
 // `npm run site`: the page and the simulator as static files, for any web server.
-import { mkdtempSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { builtinModules } from 'node:module';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { join, relative, sep } from 'node:path';
 import { build } from 'esbuild';
+import { NEXT_VERSION_PATCHES, patchedSources } from '../../sim/mutants/variants.ts';
 import { buildPage } from './page.mjs';
+
+/** @typedef {import('./page.mjs').Sources} Sources */
 
 /**
  * Writes the page and the simulator into the directory `site`, and returns it.
  * @param {string} root
  * @param {string} site
- * @param {{ dist?: string, replay?: string, replaced?: import('./page.mjs').Sources }} options the compiled code to
- *   simulate, the module that exports `Replay`, and the sources that differ in the page's sandbox
+ * @param {{ replay?: string, replaced?: Sources }} options the code of a module in the root that exports `Replay`, and
+ *   the sources that differ from the project's
  */
 export async function buildSite(
   root,
   site = join(root, 'site'),
-  { dist = join(root, 'dist'), replay = join(dist, 'lab', 'web', 'replay.js'), replaced = {} } = {},
+  { replay = "export * from './lab/web/replay.ts';", replaced = {} } = {},
 ) {
   await buildPage(root, site, replaced);
-  const temporary = mkdtempSync(join(tmpdir(), 'raftline-site-'));
-  try {
-    await bundleSimulator(root, { dist, replay, outfile: join(site, 'simulator.js') }, temporary);
-  } finally {
-    rmSync(temporary, { recursive: true, force: true });
-  }
+  await bundleSimulator(root, replay, replaced, join(site, 'simulator.js'));
   return site;
 }
 
+/** Marks the second copy of a module. */
+const NEXT = '?next';
+
 /**
- * Bundles the simulator with two versions of the production code, since some seeds run a rolling upgrade.
+ * Bundles two versions of the production code, since some seeds run a rolling upgrade.
  * @param {string} root
- * @param {Record<'dist' | 'replay' | 'outfile', string>} paths
- * @param {string} temporary
+ * @param {Sources} replaced
+ * @returns {import('esbuild').Plugin}
  */
-async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
-  /** @type {typeof import('../../sim/mutants/variants.ts')} */
-  const variants = await import(pathToFileURL(join(dist, 'sim', 'mutants', 'variants.js')).href);
-  const next = variants.makeVariant(temporary, variants.NEXT_VERSION_PATCHES);
-  /** @param {string} tree @param {string} name */
-  const importBuild = (tree, name) => {
-    const imports = variants.BUILD_MODULES.map(
-      (path, index) => `import * as ${name}${index} from ${JSON.stringify(join(tree, path))};`,
-    );
-    const members = variants.BUILD_MODULES.map((_, index) => `...${name}${index}`);
-    return `${imports.join('\n')}\nconst ${name} = { ${members.join(', ')} };\n`;
+function twoVersions(root, replaced) {
+  const own = {
+    ...replaced,
+    'sim/world/next-build.ts': `
+    import { CURRENT_BUILD } from './builds.ts${NEXT}';
+    export const nextBuild = () => CURRENT_BUILD;`,
   };
-  const builds = `${importBuild(dist, 'own')}${importBuild(next, 'later')}
-    export const CURRENT_BUILD = own;
-    export const nextBuild = () => later;`;
+  const next = patchedSources(NEXT_VERSION_PATCHES, replaced);
+  return {
+    name: 'two versions',
+    setup({ onResolve, onLoad }) {
+      onResolve({ filter: /^\..*\.ts$/ }, ({ path, resolveDir, pluginData }) =>
+        pluginData === NEXT ? { path: join(resolveDir, path), suffix: NEXT } : undefined,
+      );
+      onLoad({ filter: /\.ts$/, namespace: 'file' }, ({ path, suffix }) => {
+        /** @type {Sources} */
+        const sources = suffix === NEXT ? next : own;
+        const contents = sources[relative(root, path).replaceAll(sep, '/')] ?? readFileSync(path);
+        return { contents, loader: 'ts', pluginData: suffix };
+      });
+    },
+  };
+}
+
+/**
+ * @param {string} root
+ * @param {string} replay
+ * @param {Sources} sources
+ * @param {string} outfile
+ */
+async function bundleSimulator(root, replay, sources, outfile) {
   const replaced = [...builtinModules.map(name => `node:${name}`), 'split2'];
   await build({
     absWorkingDir: root,
-    entryPoints: [replay],
+    stdin: { contents: replay, resolveDir: root },
     outfile,
     bundle: true,
     format: 'esm',
@@ -65,17 +80,13 @@ async function bundleSimulator(root, { dist, replay, outfile }, temporary) {
     inject: [join(root, 'tools', 'build', 'node-globals-in-browser.mjs')],
     logLevel: 'error',
     plugins: [
+      twoVersions(root, sources),
       {
         name: 'node in a browser',
         setup({ onResolve, onLoad }) {
-          onResolve({ filter: /world\/builds\.js$|^\.\/builds\.js$/ }, () => ({
-            path: 'builds',
-            namespace: 'generated',
-          }));
           onResolve({ filter: /./ }, ({ path }) =>
             replaced.includes(path) ? { path, namespace: 'node' } : undefined,
           );
-          onLoad({ filter: /./, namespace: 'generated' }, () => ({ contents: builds, resolveDir: root }));
           onLoad({ filter: /./, namespace: 'node' }, ({ path }) => ({
             contents: `module.exports = require('./tools/build/node-in-browser.cjs')[${JSON.stringify(path)}] ?? {};`,
             resolveDir: root,

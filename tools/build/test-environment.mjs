@@ -11,6 +11,8 @@ const USER_SETTINGS = [
   /^RAFTLINE_(?!(TEST|TRANSPORT|EARLIER)$)/,
   // Node.js reads these certificates at each start, which can take longer than the start itself.
   /^NODE_EXTRA_CA_CERTS$/,
+  // Under `node --watch`, this makes each child process with a channel report its modules to its parent.
+  /^WATCH_REPORT_DEPENDENCIES$/,
 ];
 
 /** Only npm leaves the machine, so it gets what it needs for that through its own settings. */

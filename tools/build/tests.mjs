@@ -3,10 +3,8 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { build } from './build.mjs';
-import { outputOf } from './compile.mjs';
 import { at, fail, filesIn, root, run } from './shell.mjs';
 import { runRulesThenServers } from './stage-tests.mjs';
-import { isWatchFlag, testOnEachChange } from './watch.mjs';
 
 export const MOCHA = at('node_modules', 'mocha', 'bin', 'mocha.js');
 
@@ -27,7 +25,7 @@ const FIRST_GROUPS = [
 function inRunOrder(specs) {
   const remaining = new Set(specs);
   const take = (/** @type {string} */ directory) =>
-    specs.filter(spec => spec.startsWith(`dist/test/${directory}/`) && remaining.delete(spec));
+    specs.filter(spec => spec.startsWith(`test/${directory}/`) && remaining.delete(spec));
   const first = FIRST_GROUPS.flatMap(directories =>
     directories
       .map(take)
@@ -71,13 +69,13 @@ function pathsOf(selector) {
 }
 
 /**
- * The compiled tests of a stage, or of a directory or file below test/.
+ * The tests of a stage, or of a directory or file below test/.
  * @param {string[]} specs
  * @param {string} selector
  */
 function findSpecs(specs, selector) {
   return pathsOf(selector).flatMap(path =>
-    specs.filter(spec => spec.startsWith(`dist/${path}/`) || spec === `dist/${path}.test.js`),
+    specs.filter(spec => spec.startsWith(`${path}/`) || spec === `${path}.test.ts`),
   );
 }
 
@@ -91,7 +89,7 @@ export const selectsTests = (/** @type {string} */ selector) => findSpecs(allSpe
 function selectSpecs(specs, selector) {
   const selected = findSpecs(specs, selector);
   if (selected.length > 0) return selected;
-  const suites = new Set(specs.map(spec => /^dist\/test\/(?:stages\/)?([^/]+)/.exec(spec)?.[1]));
+  const suites = new Set(specs.map(spec => /^test\/(?:stages\/)?([^/]+)/.exec(spec)?.[1]));
   fail(
     `no tests match ${selector}. Name a stage, or a directory or file below test/: ${[...suites].join(', ')}`,
     2,
@@ -104,25 +102,25 @@ function selectSpecs(specs, selector) {
  * @param {string} selector
  */
 function namesFile(specs, selector) {
-  const files = pathsOf(selector).map(path => `dist/${path}.test.js`);
+  const files = pathsOf(selector).map(path => `${path}.test.ts`);
   return selectSpecs(specs, selector).every(spec => files.includes(spec));
 }
 
 export const allSpecs = () =>
   filesIn('test')
     .filter(path => path.endsWith('.test.ts'))
-    .map(outputOf)
     .sort();
 
 /**
- * The tests that need more than compiled modules. A test that imports the path of the program gets the program, too.
+ * The tests that need something to be built. A test that imports the path of the program gets the program, too.
  * @type {[import('./build.mjs').Target, RegExp][]}
  */
 const NEEDED_BY = [
-  ['program', /^dist\/test\/(examples|repository|tools|windows)\//],
-  ['page', /^dist\/test\/(lab\/|cli\/program\/wrapped-commands|repository\/package|windows\/)/],
-  ['console', /^dist\/test\/(cli\/(console\/|commands\/ui\/|program\/wrapped-commands)|repository\/package)/],
-  ['package', /^dist\/test\/(repository\/package|tools\/docs)/],
+  ['library', /^test\/(examples|released|repository|tools|windows)\//],
+  ['program', /^test\/(examples|repository|tools|windows)\//],
+  ['page', /^test\/(lab\/|cli\/program\/wrapped-commands|repository\/package|windows\/)/],
+  ['console', /^test\/(cli\/(console\/|commands\/ui\/|program\/wrapped-commands)|repository\/package)/],
+  ['package', /^test\/(repository\/package|tools\/docs)/],
 ];
 
 /**
@@ -134,7 +132,7 @@ function namesProgram(specs) {
   for (const module of modules) {
     const code = existsSync(module) ? readFileSync(module, 'latin1') : '';
     if (code.includes('raftline.cjs')) return true;
-    for (const [, path = ''] of code.matchAll(/"(\.\.?\/[^"\n]+\.js)"/g))
+    for (const [, path = ''] of code.matchAll(/(?<!import type [^;]*)'(\.\.?\/[^'\n]+\.ts)'/g))
       modules.add(join(dirname(module), path));
   }
   return false;
@@ -142,11 +140,41 @@ function namesProgram(specs) {
 
 /** @param {string[]} specs */
 export async function buildForTests(specs) {
-  await build(['modules', 'tests']);
   const targets = NEEDED_BY.filter(([, tests]) => specs.some(spec => tests.test(spec))).map(
     ([target]) => target,
   );
   await build(namesProgram(specs) ? ['program', ...targets] : targets);
+  // mocha-setup.mjs reads this variable.
+  process.env.TESTS_BUILT_IN = root;
+}
+
+export const isWatchFlag = (/** @type {string} */ word) => ['--watch', '--watch=true', '-w'].includes(word);
+
+const SOURCE_DIRECTORIES = [
+  'src',
+  'stages',
+  'config',
+  'server',
+  'sim',
+  'client',
+  'cli',
+  'lab',
+  'bin',
+  'tools',
+  'test',
+];
+
+/**
+ * Runs a script under `node --watch`, since Mocha's own watcher cannot reload ES modules. Resolves with the exit status.
+ * @param {string[]} args the script and its arguments
+ */
+export function runOnEachSave(args, cwd = root) {
+  const paths = SOURCE_DIRECTORIES.map(directory => at(directory)).filter(existsSync);
+  const flags = ['--watch-preserve-output', ...paths.map(path => `--watch-path=${path}`)];
+  return run(process.execPath, [...flags, ...args.filter(word => !isWatchFlag(word))], {
+    isGroup: true,
+    cwd,
+  });
 }
 
 /** @param {string[]} args selectors, and then flags for Mocha. `--all` and `--full` may stand anywhere. */
@@ -166,7 +194,7 @@ export async function test(args) {
   const all = allSpecs();
   const specs =
     selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : inRunOrder(all);
-  if (flags.some(isWatchFlag)) return testOnEachChange([at('tools/build/raftline.mjs'), 'test', ...args]);
+  if (flags.some(isWatchFlag)) return runOnEachSave([at('tools/build/raftline.mjs'), 'test', ...args]);
   await buildForTests(specs);
   // test/shared/long.ts reads this variable, and then adds the long tests or omits the slow ones.
   if (args.includes('--full')) process.env.RAFTLINE_TEST = 'full';

@@ -36,9 +36,10 @@ export interface DiskSetup {
 
 /** The Node.js flag that loads `disk-preload.ts` with these options. */
 export function diskFlag(setup: DiskSetup): string {
-  const module = new URL('./disk-preload.js', import.meta.url);
-  module.searchParams.set('setup', JSON.stringify(setup));
-  return `--import=${module.href}`;
+  const module = new URL('./disk-preload.ts', import.meta.url);
+  // With the options in its URL, the module would never be found in the compile cache.
+  const code = `globalThis.diskSetup = ${JSON.stringify(setup)}; await import(${JSON.stringify(module)});`;
+  return `--import=data:text/javascript,${encodeURIComponent(code)}`;
 }
 
 /** An event for the audit of durability. */

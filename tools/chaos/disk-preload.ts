@@ -9,7 +9,7 @@ import { UnsyncedTracker } from './unsynced.ts';
 // requests, and tracks what a power loss would destroy. `SimDisk` cannot serve here, because the subject is the unchanged
 // program on a real file system, whose files must outlive the process.
 
-const setup = JSON.parse(new URL(import.meta.url).searchParams.get('setup') ?? '{}') as DiskSetup;
+const setup = Reflect.get(globalThis, 'diskSetup') as DiskSetup;
 const realFs = { ...fs };
 const unsynced = new UnsyncedTracker();
 /** The open files of the data directory. */

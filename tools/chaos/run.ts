@@ -14,7 +14,7 @@ import { CAN_MOUNT } from './small-disk.ts';
 import { replaceClusters } from './successors.ts';
 import { Verdicts } from './verdicts.ts';
 import { Workload } from './workload.ts';
-import { prepareNextProgram, World, type WorldOptions } from './world.ts';
+import { World, type WorldOptions } from './world.ts';
 
 export interface RunOptions {
   readonly seed: number;
@@ -136,8 +136,6 @@ export function runFaults(
     // The health checks read the probes and the metrics.
     const flags = [...flagsOf(options, durationMs), '--http', '127.0.0.1:0'];
     const schedule = drawSchedule({ seed, length: durationMs, ids, kinds });
-    // Later, this would hold up the nodes' traffic.
-    if (schedule.some(({ faults }) => faults.some(({ kind }) => kind === 'upgrade'))) prepareNextProgram();
     const { outcome, findings } = await runWithWorkload(
       { stage, nodes, spares, directory, verdicts, smallDisk, heap, flags, hasSwitchboard: true },
       seed,

@@ -1,14 +1,14 @@
-import { appendFileSync, existsSync, readFileSync, rmSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { describeExit } from '../../lab/cluster/commands.ts';
 import { type NodeProcess, requestOnce, StartFailure } from '../../lab/cluster/node-process.ts';
 import { poll } from '../../lab/cluster/poll.ts';
-import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../sim/mutants/variants.ts';
 import type { Reply } from '../shared/line-client.ts';
 import { Disks } from './disks.ts';
 import { type DirectedLink, type FaultPlan, LEADER, type Target } from './faults/plan.ts';
 import { MembershipDriver } from './members.ts';
+import { NEXT_PROGRAM } from './next-program.ts';
 import { GARBLED, type LineRequest, parseReply } from './node-connection.ts';
 import type { Verdicts } from './verdicts.ts';
 
@@ -35,17 +35,6 @@ export interface WorldOptions extends Pick<ClusterOptions, 'hasSwitchboard'> {
   readonly isTraced?: boolean;
 }
 
-let nextProgramPath: string | undefined;
-
-/** A temporary build of the next version, which is removed when this process exits. The first call blocks to create it. */
-export function prepareNextProgram(): string {
-  if (nextProgramPath !== undefined) return nextProgramPath;
-  const root = join(DIST_DIR, 'next', `${process.pid}`);
-  process.once('exit', () => rmSync(root, { recursive: true, force: true }));
-  nextProgramPath = join(makeVariant(root, NEXT_VERSION_PATCHES), 'bin/raftline.js');
-  return nextProgramPath;
-}
-
 /** How the last process of a node ended, and what it printed. */
 function describeNodeExit({ id, exit, stderr }: NodeProcess): string {
   return `${id} ${exit === undefined ? 'still runs' : describeExit(exit)}: ${stderr.join('\n')}`;
@@ -64,8 +53,7 @@ export class World {
   /** Nodes that a fault is using. No other fault may affect them. */
   readonly #reserved = new Set<string>();
   readonly #allowedToExit: Set<string>;
-  /** The path of the next version's executable; undefined until the first upgrade. */
-  #nextProgram: string | undefined;
+  #hasStartedUpgrade = false;
   /** For each link, the number of active faults that cut it. */
   readonly #cutCountByLink = new Map<string, number>();
 
@@ -178,15 +166,15 @@ export class World {
 
   /** Restarts a node with the next version, unless another fault has reserved it. */
   async upgrade(target: Target): Promise<void> {
-    this.#nextProgram = prepareNextProgram();
+    this.#hasStartedUpgrade = true;
     const [id] = this.reserve([target]);
     if (id === undefined) return;
-    if (this.node(id).program === this.#nextProgram) {
+    if (this.node(id).program === NEXT_PROGRAM) {
       this.release(id);
       return;
     }
     await this.stopCleanly(id);
-    this.node(id).program = this.#nextProgram;
+    this.node(id).program = NEXT_PROGRAM;
     await this.restartNodes([id]);
   }
 
@@ -271,7 +259,7 @@ export class World {
   /** Makes the founders the voters again, and all others learners. */
   async settleMembers(): Promise<void> {
     // When all members run the next version, a node with the old version can no longer join. So all nodes are upgraded.
-    if (this.#nextProgram !== undefined) for (const id of this.ids) await this.upgrade(id);
+    if (this.#hasStartedUpgrade) for (const id of this.ids) await this.upgrade(id);
     if (!this.#isMembershipChanged) return;
     const isSettled = await this.#members.settle(this.founders, SETTLE_TIMEOUT_MS);
     const message = `${this.founders.join(', ')} are not the voters after ${SETTLE_TIMEOUT_MS} ms`;

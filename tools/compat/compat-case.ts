@@ -59,7 +59,7 @@ export function buildGoProgram(source: string, name: string, module = 'clients')
 
 /** Finds a directory with all of these programs: on PATH, or else installed once from conda-forge with micromamba. */
 export function findPrograms(name: string, programs: readonly string[], packages: readonly string[]): string {
-  const home = fileURLToPath(new URL(`../../../.raftline/${name}`, import.meta.url));
+  const home = fileURLToPath(new URL(`../../.raftline/${name}`, import.meta.url));
   const directories = [join(home, 'bin'), ...(process.env.PATH ?? '').split(':')];
   const find = () =>
     directories.find(directory => programs.every(program => existsSync(join(directory, program))));

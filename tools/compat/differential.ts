@@ -31,7 +31,7 @@ export const differential: Judge = {
       reports.push(report);
       failures.push(...report.differences.flatMap(difference => `seed ${seed}, ${difference}`.split('\n')));
     }
-    const reference = readFileSync(new URL(`../../../${REFERENCE}`, import.meta.url), 'utf8');
+    const reference = readFileSync(new URL(`../../${REFERENCE}`, import.meta.url), 'utf8');
     const topics = [...new Set(reports.flatMap(({ tolerated }) => Object.keys(tolerated)))].sort();
     for (const topic of topics)
       if (!reference.includes(`\n| ${topic} |`)) failures.push(`${REFERENCE} has no row "${topic}"`);

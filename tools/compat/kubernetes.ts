@@ -47,7 +47,7 @@ const DEPLOYMENT = {
 
 /** Our example manifest for running raftline on Kubernetes. */
 export const RAFTLINE_MANIFEST = fileURLToPath(
-  new URL('../../../examples/deploy/kubernetes.yaml', import.meta.url),
+  new URL('../../examples/deploy/kubernetes.yaml', import.meta.url),
 );
 
 /** Kubernetes stores events with a lease, so this event expires. */

@@ -10,7 +10,7 @@ import { buildGoProgram, type Judge, requireProgram, runForLines } from './compa
 import { findKubernetes, startControlPlane } from './kubernetes.ts';
 import { startEtcdServer } from './servers.ts';
 
-const GUIDE = new URL('../../../docs/guides/migration.md', import.meta.url);
+const GUIDE = new URL('../../docs/guides/migration.md', import.meta.url);
 const COMMAND_TIMEOUT_MS = 120_000;
 const CONFIG_MAPS_URL = '/api/v1/namespaces/shop/configmaps';
 /** Close to Kubernetes' limit of 1 MiB for a Secret. */

@@ -192,7 +192,7 @@ function findPostgres(): string {
 
 /** Installs Patroni in a virtual environment, once. Returns its bin directory. */
 function installPatroni(): string {
-  const home = fileURLToPath(new URL('../../../.raftline/patroni', import.meta.url));
+  const home = fileURLToPath(new URL('../../.raftline/patroni', import.meta.url));
   const binDir = join(home, 'bin');
   if (existsSync(join(binDir, 'patroni'))) return binDir;
   console.error('installing Patroni with pip, once: this can take a minute');

@@ -21,7 +21,7 @@ const RECOVERY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 200;
 const POLL_TIMEOUT_MS = 2_000;
 const VALIDATION_TIMEOUT_MS = 600_000;
-const FAILED_RUNS_DIR = fileURLToPath(new URL('../../../.raftline/failed-histories', import.meta.url));
+const FAILED_RUNS_DIR = fileURLToPath(new URL('../../.raftline/failed-histories', import.meta.url));
 
 /** The contents of verdict.json, which the Go program writes. */
 interface RunResult {

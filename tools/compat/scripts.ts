@@ -32,7 +32,7 @@ export const apisix: CompatCase = {
 
 /** Runs a shell script from this directory, and resolves with its normalized output. */
 export async function runScript(name: string, env: Readonly<Record<string, string>>): Promise<string[]> {
-  const path = fileURLToPath(new URL(`../../../tools/compat/${name}`, import.meta.url));
+  const path = fileURLToPath(new URL(`../../tools/compat/${name}`, import.meta.url));
   return (await runForLines('sh', [path], { env, timeout: SCRIPT_TIMEOUT_MS })).map(normalizeLine);
 }
 

@@ -42,7 +42,7 @@ function* rowsOf(section: string): Generator<string[]> {
 }
 
 export function limitsPage(): string[] {
-  const source = SOURCES.map(file => readFileSync(new URL(`../../../${file}`, import.meta.url), 'utf8')).join(
+  const source = SOURCES.map(file => readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8')).join(
     '',
   );
   const sections = source.split(/^\/\/ (?=## )/m).slice(1);

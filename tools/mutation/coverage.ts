@@ -62,7 +62,7 @@ export class CoverageCache {
     const path = this.#pathOf(file);
     const hash = this.#hashOf(file);
     const cached = existsSync(path) ? deserialize(readFileSync(path)) : undefined;
-    // Each run has its own copy of the compiled tests, at another path.
+    // The clone may have moved.
     if (cached?.hash === hash) return cached.profiles.map((profile: Profile) => ({ ...profile, file }));
     const profiles = await measure();
     mkdirSync(dirname(path), { recursive: true });

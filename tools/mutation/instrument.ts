@@ -5,7 +5,7 @@
 import { type AnyNode, parse } from 'acorn';
 import { DELETED, replacementsFor } from './operators.ts';
 
-const SWITCHES_URL = new URL('switches.js', import.meta.url).href;
+const SWITCHES_URL = new URL('switches.ts', import.meta.url).href;
 
 export interface Mutant {
   /** The id that activates this mutant. */

@@ -109,8 +109,12 @@ async function profileTests(
   mutantCount: number,
   options: Options,
 ): Promise<{ profiles: Profile[]; failedFiles: Set<string> }> {
-  const testRoot = join(workspace.root, 'dist', 'test');
-  const cache = new CoverageCache(join(STATE_DIRECTORY, target.name), testRoot, workspace.modules.values());
+  const testRoot = join(ROOT, 'test');
+  const cache = new CoverageCache(
+    join(STATE_DIRECTORY, target.name),
+    testRoot,
+    workspace.modules.values().map(({ code }) => code),
+  );
   const files = workspace.testFiles.filter(file => relative(testRoot, file).includes(options.tests));
   if (files.length === 0)
     throw new UsageError(`no test file of ${target.name} has "${options.tests}" in its path`);
@@ -180,7 +184,7 @@ async function mutate(target: Target, workspace: Workspace, options: Options): P
   const summary = Object.entries(counts).map(([verdict, count]) => `${count} ${verdict}`);
   print(`${target.name}: ${summary.join(', ')}`);
   for (const file of failedFiles)
-    print(`${target.name}: a test of ${relative(workspace.root, file)} fails without a mutant`);
+    print(`${target.name}: a test of ${relative(ROOT, file)} fails without a mutant`);
   if (options.survivors) return survivors.length === 0 && failedFiles.size === 0;
   const detected = counts.killed + counts.endless;
   const total = detected + survivors.length;

@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
+import type { Sources } from '../../sim/mutants/loader.ts';
 import type { Trial, TrialResult, WorkerData } from './worker.ts';
 
 /** A backstop for loops that the step limit misses. It counts CPU time, which does not grow with the machine's load. */
@@ -21,6 +22,8 @@ const THREAD_ENDED: TrialResult = {
 export interface ThreadOptions {
   readonly includesSimulated: boolean;
   readonly isGrading?: boolean;
+  /** The instrumented code, in JavaScript. */
+  readonly sources?: Sources;
   /** The parent of the thread's temporary directory. */
   readonly directory: string;
   /** The number of threads, which Node.js can only measure together. */
@@ -34,8 +37,13 @@ export class TestThread {
 
   constructor(options: ThreadOptions) {
     this.#options = options;
-    const { includesSimulated, isGrading = false } = options;
-    this.#data = { includesSimulated, isGrading, position: new Int32Array(new SharedArrayBuffer(4)) };
+    const { includesSimulated, isGrading = false, sources = {} } = options;
+    this.#data = {
+      includesSimulated,
+      isGrading,
+      sources,
+      position: new Int32Array(new SharedArrayBuffer(4)),
+    };
   }
 
   /** The titles of the usable tests of a file. */
@@ -87,11 +95,9 @@ export class TestThread {
 
   #start(): Worker {
     const directory = mkdtempSync(join(this.#options.directory, 'tmp-'));
-    const worker = new Worker(new URL('worker.js', import.meta.url), {
+    const worker = new Worker(new URL('worker.ts', import.meta.url), {
       workerData: this.#data,
       env: { ...process.env, ...TEST_ENV, TMPDIR: directory, TEMP: directory },
-      // Without --enable-source-maps, which makes every failure slow.
-      execArgv: [],
       stdout: true,
       stderr: true,
       resourceLimits: { maxOldGenerationSizeMb: MAX_HEAP_MB },

@@ -6,6 +6,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
 import { parentPort, workerData } from 'node:worker_threads';
 import { countsAsRule, violatedPropertyOf } from '../../lab/exercises/choices.ts';
+import { replaceSources, type Sources } from '../../sim/mutants/loader.ts';
 import { loadTests, RealTimeError, type Test } from './mocha-tests.ts';
 import { activate, deactivate, step } from './switches.ts';
 
@@ -16,6 +17,7 @@ export interface WorkerData {
   readonly includesSimulated: boolean;
   /** Whether the tests run as `npm run learn` runs them for a whole chapter. */
   readonly isGrading: boolean;
+  readonly sources: Sources;
   /** Has the position of the running test in its trial. It can be read while the thread is busy, or after it has died. */
   readonly position: Int32Array;
 }
@@ -44,7 +46,8 @@ export interface TrialResult {
   readonly isDirty: boolean;
 }
 
-const { includesSimulated, isGrading, position } = workerData as WorkerData;
+const { includesSimulated, isGrading, sources, position } = workerData as WorkerData;
+replaceSources(sources, 'module');
 const testsByFile = new Map<string, Test[]>();
 let abort: (error: unknown) => void = () => {};
 let children: ChildProcess[] = [];

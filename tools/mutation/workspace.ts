@@ -1,29 +1,19 @@
-/**
- * A temporary copy of the compiled code, in which the files of a target are instrumented. Module hooks would save the
- * copy, but they run in another thread, and a simulation would let time pass while it waits for them.
- */
-import {
-  cpSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  realpathSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+/** The instrumented code of a target, which the threads of the tests load in place of its sources. */
+import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { SourceMap } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { transformSync } from 'esbuild';
 import { linesToWrite } from '../../lab/exercises/chapter.ts';
 import { sourceOf } from '../../lab/exercises/exercise.ts';
-import { PRODUCT_DIRECTORIES } from '../../sim/mutants/variants.ts';
 import { instrument } from './instrument.ts';
 import type { Target } from './targets.ts';
 import type { ThreadOptions } from './test-thread.ts';
 
-export const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
+export const ROOT = fileURLToPath(new URL('../../', import.meta.url));
+
+const DIRECTORIES = ['src', 'stages', 'config', 'server', 'sim', 'client', 'cli', 'lab', 'bin', 'test'];
 
 export interface SourceMutant {
   readonly id: number;
@@ -34,9 +24,11 @@ export interface SourceMutant {
 }
 
 export class Workspace {
-  readonly root = realpathSync(mkdtempSync(join(tmpdir(), 'raftline-mutation-')));
-  /** The compiled code of the target without instrumentation, by its TypeScript file. */
-  readonly modules: ReadonlyMap<string, string>;
+  /** For the temporary files of the tests. */
+  readonly #directory = realpathSync(mkdtempSync(join(tmpdir(), 'raftline-mutation-')));
+  /** The code of the target without instrumentation, by its TypeScript file. */
+  readonly modules: ReadonlyMap<string, JavaScript>;
+  readonly #instrumented: Record<string, string> = {};
   readonly testFiles: readonly string[];
   readonly #includesSimulated: boolean;
   /** The lines that are mutated; undefined for all. */
@@ -45,29 +37,25 @@ export class Workspace {
   constructor({ sources, testFiles, testImports = /./, includesSimulated, exercise }: Target) {
     this.#lines = exercise && linesToWrite(sourceOf(exercise), exercise.tasks);
     this.#includesSimulated = includesSimulated;
-    const isNeeded = (path: string) => !/\.(map|d\.ts)$/.test(path);
-    cpSync(join(ROOT, 'dist'), join(this.root, 'dist'), { recursive: true, filter: isNeeded });
-    // Tests find packages, protocol definitions and their data relative to their own file.
-    for (const entry of readdirSync(ROOT, { withFileTypes: true })) {
-      if (entry.name === 'dist' || entry.name.startsWith('.')) continue;
-      if (entry.isFile()) cpSync(join(ROOT, entry.name), join(this.root, entry.name));
-      else symlinkSync(join(ROOT, entry.name), join(this.root, entry.name), 'junction');
-    }
-    const files = [...PRODUCT_DIRECTORIES, 'test'].flatMap(typeScriptFilesIn);
-    const read = (file: string) => readFileSync(compiledPath(this.root, file), 'utf8');
-    this.modules = new Map(files.filter(file => sources.test(file)).map(file => [file, read(file)]));
+    const files = DIRECTORIES.flatMap(typeScriptFilesIn);
+    this.modules = new Map(files.filter(file => sources.test(file)).map(file => [file, javaScriptOf(file)]));
     this.testFiles = files
-      .filter(file => file.endsWith('.test.ts') && testFiles.test(file) && testImports.test(read(file)))
-      .map(file => compiledPath(this.root, file));
+      .filter(
+        file =>
+          file.endsWith('.test.ts') &&
+          testFiles.test(file) &&
+          testImports.test(read(file).replace(/^import type [^;]*;/gm, '')),
+      )
+      .map(file => join(ROOT, file));
   }
 
   /** Compiles in the mutants with these ids, by default all. Returns all mutants of the target. */
   instrument(ids?: ReadonlySet<number>): SourceMutant[] {
     const mutants: SourceMutant[] = [];
-    for (const [file, source] of this.modules) {
+    for (const [file, { code: source, map }] of this.modules) {
       const { code, mutants: found } = instrument(source, mutants.length, ids);
-      writeFileSync(compiledPath(this.root, file), code);
-      const sourceMap = new SourceMap(JSON.parse(readFileSync(`${compiledPath(ROOT, file)}.map`, 'utf8')));
+      this.#instrumented[file] = code;
+      const sourceMap = new SourceMap(JSON.parse(map));
       for (const { id, name, line, column } of found) {
         const entry = sourceMap.findEntry(line, column);
         mutants.push({ id, name, file, line: 'originalLine' in entry ? entry.originalLine + 1 : 0 });
@@ -82,11 +70,17 @@ export class Workspace {
 
   threadOptions(jobs: number): ThreadOptions {
     const isGrading = this.#lines !== undefined;
-    return { includesSimulated: this.#includesSimulated, isGrading, directory: this.root, jobs };
+    return {
+      includesSimulated: this.#includesSimulated,
+      isGrading,
+      directory: this.#directory,
+      jobs,
+      sources: this.#instrumented,
+    };
   }
 
   remove(): void {
-    rmSync(this.root, { recursive: true, force: true, maxRetries: 3 });
+    rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 });
   }
 }
 
@@ -97,6 +91,12 @@ function typeScriptFilesIn(directory: string): string[] {
     .sort();
 }
 
-function compiledPath(root: string, file: string): string {
-  return join(root, 'dist', file.replace(/\.ts$/, '.js'));
+const read = (file: string) => readFileSync(join(ROOT, file), 'utf8');
+
+type JavaScript = Readonly<Record<'code' | 'map', string>>;
+
+/** The parser takes no types. Comments and line breaks go too, so the names of mutants do not depend on them. */
+export function javaScriptOf(file: string): JavaScript {
+  const tsconfigRaw = { compilerOptions: { verbatimModuleSyntax: true, useDefineForClassFields: true } };
+  return transformSync(read(file), { loader: 'ts', target: 'node26', sourcemap: true, tsconfigRaw });
 }

@@ -21,7 +21,7 @@ describe('loading the package for secrets', function () {
     'blames a lack of file descriptors, also once it has passed, and not the installation',
     function () {
       if (process.platform === 'win32') skip(this, 'needs ulimit');
-      const module = new URL('../../../client/age/packages.js', import.meta.url).href;
+      const module = new URL('../../../client/age/packages.ts', import.meta.url).href;
       // Whether a second attempt fails, or one with a free descriptor, depends on the version of Node.js.
       const errors = ['0', '1'].flatMap(free => {
         const node = [process.execPath, '--input-type=module', '-e', SCRIPT, module, free];

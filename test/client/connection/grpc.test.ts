@@ -139,7 +139,7 @@ describe('the client over gRPC', () => {
 
   long.it('the gRPC library is loaded only for grpc:// addresses', async () => {
     const script = `import { createRequire } from 'node:module';
-      import { connect } from ${JSON.stringify(new URL('../../../client/client.js', import.meta.url).href)};
+      import { connect } from ${JSON.stringify(new URL('../../../client/client.ts', import.meta.url).href)};
       const client = connect(process.argv[1], { timeout: 60_000 });
       await client.ping();
       await client.close();

@@ -8,7 +8,7 @@ import { long, slow } from '../../shared/long.ts';
 import { advance, simulated } from '../../shared/simulated.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 
-const CLIENT = new URL('../../../client/client.js', import.meta.url).href;
+const CLIENT = new URL('../../../client/client.ts', import.meta.url).href;
 
 describe(
   'the events of a client',

@@ -9,7 +9,7 @@ import { ProcessCluster } from '../../shared/process-cluster.ts';
 /** A job that fails when its lock is lost. With the argument `close`, it then closes its client. */
 const JOB = `
   import { once } from 'node:events';
-  const { connect } = await import(${JSON.stringify(new URL('../../../client/client.js', import.meta.url).href)});
+  const { connect } = await import(${JSON.stringify(new URL('../../../client/client.ts', import.meta.url).href)});
   const [address, ending] = process.argv.slice(1);
   const client = connect(address, { failFast: true });
   const lock = await client.lock(ending, { ttl: 5 });
@@ -23,7 +23,7 @@ const JOB = `
 /** A job that ends during an attempt to revoke a lease, with the argument `get` after a request of its own. */
 const PURSUING_JOB = `
   import { subscribe } from 'node:diagnostics_channel';
-  const { RootContext } = await import(${JSON.stringify(new URL('../../../client/root.js', import.meta.url).href)});
+  const { RootContext } = await import(${JSON.stringify(new URL('../../../client/root.ts', import.meta.url).href)});
   const [address, ending] = process.argv.slice(1);
   const sockets = [];
   subscribe('net.client.socket', ({ socket }) => sockets.push(socket));

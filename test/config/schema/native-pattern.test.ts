@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { full, long } from '../../shared/long.ts';
 import { FLAGS_WITH_MARGIN } from '../../shared/recommended-heap.ts';
 
-const urlOf = (path: string) => JSON.stringify(new URL(`../../../${path}.js`, import.meta.url));
+const urlOf = (path: string) => JSON.stringify(new URL(`../../../${path}.ts`, import.meta.url));
 
 const PRELUDE = `
   import { heapCapacity, PROCESS_HEAP } from ${urlOf('server/memory/heap')};

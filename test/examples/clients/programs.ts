@@ -7,8 +7,8 @@ import { RUNS_FULL_TESTS } from '../../shared/long.ts';
 import { isInstalled } from '../../shared/netcats.ts';
 import { skip } from '../../shared/skip.ts';
 
-const CLIENTS = fileURLToPath(new URL('../../../../examples/clients/', import.meta.url));
-export const PROGRAMS = fileURLToPath(new URL('../../../../test/examples/clients/', import.meta.url));
+const CLIENTS = fileURLToPath(new URL('../../../examples/clients/', import.meta.url));
+export const PROGRAMS = fileURLToPath(new URL('../../../test/examples/clients/', import.meta.url));
 
 export const LANGUAGES = ['Python', 'Go'] as const;
 export type Language = (typeof LANGUAGES)[number];

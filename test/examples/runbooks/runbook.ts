@@ -7,7 +7,7 @@ export const NODES = 'n1=10.0.0.1:7001,n2=10.0.0.2:7001,n3=10.0.0.3:7001';
 export const DATA = '/var/lib/raftline';
 
 export function readProjectFile(path: string): string {
-  return readFileSync(new URL(`../../../../${path}`, import.meta.url), 'utf8');
+  return readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8');
 }
 
 function fillIn(text: string, values: Placeholders): string {

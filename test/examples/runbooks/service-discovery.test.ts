@@ -20,7 +20,7 @@ import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { readProjectFile } from './runbook.ts';
 
-const ROOT = fileURLToPath(new URL('../../../../', import.meta.url));
+const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const IDS = ['web-1', 'web-2', 'web-3'];
 const REQUEST_INTERVAL_MS = 40;
 /** Longer than the TTL of a registration. */

@@ -1,9 +1,7 @@
-import { rmSync } from 'node:fs';
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { MAX_FEATURE_LEVEL } from '../../../server/state/command-levels.ts';
-import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/mutants/variants.ts';
+import { addCopy } from '../../../sim/mutants/loader.ts';
+import { NEXT_VERSION_PATCHES, patchedSources } from '../../../sim/mutants/variants.ts';
 import { startHostedNode } from '../../../sim/system/node.ts';
 import { long } from '../../shared/long.ts';
 import { failureOf } from '../../shared/scripted-server.ts';
@@ -20,20 +18,19 @@ long.describe(
   'the upgrade guide',
   simulated(() => {
     const site = new Deployment();
-    const nextRoot = join(DIST_DIR, 'next', `guide-${process.pid}`);
     let nextVersion: Version;
 
     before(async () => {
-      const tree = makeVariant(nextRoot, NEXT_VERSION_PATCHES);
-      const load = (file: string) => import(pathToFileURL(join(tree, file)).href);
+      const sources = patchedSources(NEXT_VERSION_PATCHES);
+      const urlOf = addCopy({ edit: (file, text) => sources[file] ?? text });
+      const load = (file: string) => import(urlOf(file));
       const [{ STAGES }, nodes, events] = await Promise.all(
-        ['server/stages/stages.js', 'sim/system/node.js', 'server/ports/events.js'].map(load),
+        ['server/stages/stages.ts', 'sim/system/node.ts', 'server/ports/events.ts'].map(load),
       );
       events.addEventsListener(() => {}); // or it would print the warnings of each restart
       nextVersion = (simulation, _stage, options) =>
         nodes.startHostedNode(simulation, STAGES.at(-1), options);
     });
-    after(() => rmSync(nextRoot, { recursive: true, force: true }));
 
     const upgrade = (machine: Machine) => {
       machine.version = nextVersion;

@@ -7,7 +7,7 @@ import { expect } from 'chai';
 import { slow } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 
-const root = fileURLToPath(new URL('../../../../', import.meta.url));
+const root = fileURLToPath(new URL('../../../', import.meta.url));
 
 describe('a clone on Windows', () => {
   it('a checkout preserves line endings even if git is configured to convert them', function () {

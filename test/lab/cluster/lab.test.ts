@@ -16,7 +16,7 @@ import { long, slow } from '../../shared/long.ts';
 import { isAlive, LabProgram, Program } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 
-const root = fileURLToPath(new URL('../../../../', import.meta.url));
+const root = fileURLToPath(new URL('../../../', import.meta.url));
 
 describe('raftline lab', () => {
   const started: LabProgram[] = [];

@@ -4,7 +4,7 @@ import { stop as stopEsbuild } from 'esbuild';
 import { CHAPTER_EXERCISES } from '../../../lab/exercises/catalog/chapters.ts';
 import { judgeChapter } from '../../../lab/exercises/chapter-judge.ts';
 import { type ChapterExercise, directoryOf } from '../../../lab/exercises/exercise.ts';
-import { BUILD_COPIES_DIR, judge } from '../../../lab/exercises/judge.ts';
+import { judge, SCRATCH_DIR } from '../../../lab/exercises/judge.ts';
 import { full, long } from '../../shared/long.ts';
 import { chapterWith, PLAIN_SOLUTIONS } from './plain-solutions.ts';
 
@@ -22,7 +22,7 @@ export async function grade(exercise: ChapterExercise, attempt = attemptWith(exe
 export function useChapterJudge(suite: Mocha.Suite): void {
   suite.timeout(600_000);
   after(async () => {
-    rmSync(BUILD_COPIES_DIR, { recursive: true, force: true });
+    rmSync(SCRATCH_DIR, { recursive: true, force: true });
     await stopEsbuild();
   });
 }

@@ -10,10 +10,7 @@ import { long } from '../../shared/long.ts';
 
 const DIRECTORY = `.raftline/exercises-${process.pid}`;
 const FILE = join(PROJECT_ROOT, DIRECTORY, '2-majority', 'naive-replication.ts');
-const ORIGINALS = ['stages/2-naive-replication/naive-replication.ts'].flatMap(file => [
-  file,
-  `dist/${file.replace('.ts', '.js')}`,
-]);
+const ORIGINAL = join(PROJECT_ROOT, 'stages/2-naive-replication/naive-replication.ts');
 const WRONG_SOLUTION = 'proposal.written.size === this.#followers.length';
 const CORRECT_SOLUTION = 'proposal.written.size + 1 >= majority';
 
@@ -25,7 +22,7 @@ class Learn {
 
   constructor(...args: readonly string[]) {
     const env = { ...process.env, RAFTLINE_EXERCISES: DIRECTORY, NO_COLOR: '1' };
-    this.child = spawn(process.execPath, [join(PROJECT_ROOT, 'dist/lab/exercises/main.js'), ...args], {
+    this.child = spawn(process.execPath, [join(PROJECT_ROOT, 'lab/exercises/main.ts'), ...args], {
       env,
     });
     for (const stream of [this.child.stdout, this.child.stderr])
@@ -76,7 +73,7 @@ long.describe('npm run learn', function () {
   });
 
   it('an exercise’s tests are rerun each time its file is saved, until they all pass', async () => {
-    const before = ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'));
+    const before = readFileSync(ORIGINAL, 'utf8');
     const run = learn('2/majority');
     await waitForOutput(run, 'Testing your file');
     await waitForOutput(run, '7 of 12 tests fail.');
@@ -87,7 +84,7 @@ long.describe('npm run learn', function () {
     expect(await run.exit).to.equal(0);
     expect(run.output).to.include('Done: all 12 tests pass.').and.include('What the production code does');
     expect(run.output, 'the next one, and not the first').to.include('Next: npm run learn 3/varint');
-    expect(ORIGINALS.map(file => readFileSync(join(PROJECT_ROOT, file), 'utf8'))).to.deep.equal(before);
+    expect(readFileSync(ORIGINAL, 'utf8')).to.deep.equal(before);
     const list = learn();
     await list.exit;
     expect(list.output).to.match(/done +2\/majority/);

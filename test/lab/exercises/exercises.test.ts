@@ -1,7 +1,6 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import { expect } from 'chai';
 import { stop as stopEsbuild } from 'esbuild';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
@@ -18,18 +17,18 @@ import {
   testsOf,
 } from '../../../lab/exercises/exercise.ts';
 import {
-  BUILD_COPIES_DIR,
   isPassed,
   judge,
   runInWorker,
+  SCRATCH_DIR,
+  sourcesOf,
   type Verdict,
-  withAttempt,
 } from '../../../lab/exercises/judge.ts';
 import { serveReplay } from '../../../lab/exercises/replay.ts';
 import { ruleOf } from '../../../lab/exercises/rules.ts';
 import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
 import { parseRoute } from '../../../lab/web/address.ts';
-import type { Scene } from '../../../lab/web/sandbox/scene.ts';
+import { importCopy } from '../../../sim/mutants/loader.ts';
 import { SCENARIOS } from '../../../sim/scenarios/scenarios.ts';
 import { full, long, sample, slow } from '../../shared/long.ts';
 
@@ -75,7 +74,7 @@ const OTHER_SOLUTIONS: readonly (readonly [name: string, code: string])[] = [
 
 describe('the exercises', () => {
   after(async () => {
-    rmSync(BUILD_COPIES_DIR, { recursive: true, force: true });
+    rmSync(SCRATCH_DIR, { recursive: true, force: true });
     await stopEsbuild();
   });
 
@@ -147,7 +146,7 @@ describe('the exercises', () => {
   });
 
   slow.it("the settings for a learner's file report its type errors", () => {
-    const root = join(BUILD_COPIES_DIR, 'types');
+    const root = join(SCRATCH_DIR, 'types');
     mkdirSync(root, { recursive: true });
     writeFileSync(join(root, 'tsconfig.json'), tsconfigFor('term.ts'));
     writeFileSync(join(root, 'term.ts'), "export const term: number = '1';\n");
@@ -204,12 +203,13 @@ describe('the exercises', () => {
     const exercise = EXERCISES.find(({ name }) => name === '6/old-votes') as Exercise;
     const text = brokenSourceOf(exercise);
     const attempt = { text, directory: directoryOf(exercise), path: fileOf(exercise) };
-    const { leaders, events } = await withAttempt(exercise, attempt, async tree => {
-      const { Replay } = await import(pathToFileURL(join(tree, 'lab', 'web', 'replay.js')).href);
-      const replay = new Replay(scenarioOf(exercise));
-      replay.goTo(replay.end);
-      return replay.scene as Scene;
-    });
+    const { Replay } = await importCopy<typeof import('../../../lab/web/replay.ts')>(
+      'lab/web/replay.ts',
+      sourcesOf(exercise, attempt),
+    );
+    const replay = new Replay(scenarioOf(exercise) ?? '');
+    replay.goTo(replay.end);
+    const { leaders, events } = replay.scene;
     expect(leaders.map(({ id }) => id)).to.deep.equal(['n1']);
     expect(events.at(-1)).to.include({ kind: 'alarm' });
   });
@@ -223,9 +223,11 @@ describe('the exercises', () => {
     };
     // A run ends soon after its first failure, so a busy machine would not get from the other tests to these.
     const tests = testsOf(exercise).filter(test => 'file' in test && test.file.endsWith('/schedules'));
-    const { failures } = await withAttempt(exercise, attempt, tree =>
-      runInWorker({ tree, tests, path: attempt.path }),
-    );
+    const { failures } = await runInWorker({
+      sources: sourcesOf(exercise, attempt),
+      tests,
+      path: attempt.path,
+    });
     const [schedule] = failures;
     expect(schedule && ruleOf(schedule)).to.match(/^A node persists its term, its vote/);
   });

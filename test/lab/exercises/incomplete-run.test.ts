@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -8,16 +8,20 @@ import { slow } from '../../shared/long.ts';
 
 /** Judges a chapter whose tests are a rule that holds, a test of our own choice with this body, and another rule. */
 async function judgeWithChoice(body: string): Promise<Verdict> {
-  const tree = mkdtempSync(join(tmpdir(), 'raftline-learn-'));
+  const directory = mkdtempSync(join(tmpdir(), 'raftline-learn-'));
   try {
-    mkdirSync(join(tree, 'test'));
     writeFileSync(
-      join(tree, 'test', 'rules.test.js'),
+      join(directory, 'rules.test.ts'),
       `it('first', () => {}); it('${ourChoice('choice')}', () => { ${body} }); it('last', () => {});`,
     );
-    return await runInWorker({ tree, tests: [{ file: 'rules' }], path: 'mine.ts', countsOnlyRules: true });
+    return await runInWorker({
+      sources: {},
+      tests: [{ file: join(directory, 'rules') }],
+      path: 'mine.ts',
+      countsOnlyRules: true,
+    });
   } finally {
-    rmSync(tree, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 }
 

@@ -2,15 +2,17 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type AnyNode, parse } from 'acorn';
 import { expect } from 'chai';
+import { transformSync } from 'esbuild';
 import { CHAPTER_EXERCISES } from '../../../lab/exercises/catalog/chapters.ts';
+import { PROJECT_ROOT } from '../../../lab/exercises/exercise.ts';
 import { describeError } from '../../../lab/exercises/findings.ts';
 import { describeFailures } from '../../../lab/exercises/report.ts';
 import type { TestResult } from '../../../lab/exercises/test-worker.ts';
-import { DIST_DIR } from '../../../sim/mutants/variants.ts';
 import { LostEntriesError } from '../../../src/raft/safety-errors.ts';
 
 /** The calls of `expect` without a message, outside the tests of our own choices. */
-function bareAssertionsIn(code: string): string[] {
+function bareAssertionsIn(source: string): string[] {
+  const { code } = transformSync(source, { loader: 'ts' });
   const isCallOf = (node: AnyNode | undefined, name: string) =>
     node?.type === 'CallExpression' && node.callee.type === 'Identifier' && node.callee.name === name;
   const visit = (node: AnyNode): string[] => {
@@ -24,13 +26,13 @@ function bareAssertionsIn(code: string): string[] {
   return visit(parse(code, { ecmaVersion: 'latest', sourceType: 'module' }));
 }
 
-/** A compiled test file, and the fixtures in test/shared that it imports. */
+/** A test file, and the fixtures in test/shared that it imports. */
 function withFixtures(file: string): Set<string> {
-  const paths = new Set([join(DIST_DIR, 'test', `${file}.test.js`)]);
+  const paths = new Set([join(PROJECT_ROOT, 'test', `${file}.test.ts`)]);
   for (const path of paths) {
-    for (const [, specifier = ''] of readFileSync(path, 'utf8').matchAll(/ from "(\.[^"]+)";/g)) {
+    for (const [, specifier = ''] of readFileSync(path, 'utf8').matchAll(/ from '(\.[^']+)';/g)) {
       const imported = join(path, '..', specifier);
-      if (imported.startsWith(join(DIST_DIR, 'test')) && existsSync(imported)) paths.add(imported);
+      if (imported.startsWith(join(PROJECT_ROOT, 'test')) && existsSync(imported)) paths.add(imported);
     }
   }
   return paths;

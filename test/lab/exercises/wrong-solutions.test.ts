@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { stop as stopEsbuild } from 'esbuild';
 import { EXERCISES } from '../../../lab/exercises/catalog.ts';
 import { brokenSourceOf, type Exercise, fileOf, sourceOf } from '../../../lab/exercises/exercise.ts';
-import { BUILD_COPIES_DIR } from '../../../lab/exercises/judge.ts';
+import { SCRATCH_DIR } from '../../../lab/exercises/judge.ts';
 import { describeFailures } from '../../../lab/exercises/report.ts';
 import { applyPatch } from '../../../sim/mutants/variants.ts';
 import { long } from '../../shared/long.ts';
@@ -34,7 +34,7 @@ async function expectExplainedRejection(exercise: Exercise, text: string): Promi
 
 describe('wrong solutions of the exercises', () => {
   after(async () => {
-    rmSync(BUILD_COPIES_DIR, { recursive: true, force: true });
+    rmSync(SCRATCH_DIR, { recursive: true, force: true });
     await stopEsbuild();
   });
 

@@ -12,7 +12,7 @@ import { Program } from '../../shared/program.ts';
 import { skipWithoutProc } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
 
-const FAULTY_PROGRAM = fileURLToPath(new URL('faulty-program.js', import.meta.url));
+const FAULTY_PROGRAM = fileURLToPath(new URL('faulty-program.ts', import.meta.url));
 
 describe('raftline judge', function () {
   const judge = useJudge(this);

@@ -11,7 +11,7 @@ import { isAlive, PROGRAM } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { hasTerminal, CLUSTER_MAIN as MAIN, NO_TERMINAL, RunningLab } from './lab-terminal.ts';
 
-const DIST = fileURLToPath(new URL('../../../', import.meta.url));
+const PROJECT = fileURLToPath(new URL('../../../', import.meta.url));
 
 const run = (args: readonly string[], input = '') =>
   spawnSync(process.execPath, args, { input, encoding: 'utf8', timeout: 50_000 });
@@ -158,11 +158,13 @@ long.describe('npm start STAGE', () => {
   });
 });
 
-/** The compiled files that a program loads, which excludes imports of types. */
+/** The files that a program loads, which excludes imports of types. */
 function loadedFiles(file: string, found = new Set<string>()): Set<string> {
   if (found.has(file)) return found;
   found.add(file);
-  for (const [, path = ''] of readFileSync(file, 'utf8').matchAll(/\bfrom ['"](\.[^'"]+)['"]/g))
+  for (const [, path = ''] of readFileSync(file, 'utf8').matchAll(
+    /^(?:import|export) (?!type )[^;']*'(\.[^']+)';/gm,
+  ))
     loadedFiles(join(dirname(file), path), found);
   return found;
 }
@@ -170,8 +172,10 @@ function loadedFiles(file: string, found = new Set<string>()): Set<string> {
 describe('the small servers', () => {
   it('none of them loads a part of the production node', () => {
     for (const stage of CLUSTER_STAGES) {
-      const files = [...loadedFiles(serverOf(stage))].map(file => relative(DIST, file).replaceAll('\\', '/'));
-      expect(files).to.include('src/kv/keyspace.js');
+      const files = [...loadedFiles(serverOf(stage))].map(file =>
+        relative(PROJECT, file).replaceAll('\\', '/'),
+      );
+      expect(files).to.include('src/kv/keyspace.ts');
       const others = files.filter(
         file => !/^(stages\/\d|src\/(kv|raft|wire|text|collections|tuning)\/)/.test(file),
       );

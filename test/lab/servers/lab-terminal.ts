@@ -7,8 +7,8 @@ import { eventually } from '../../shared/cluster.ts';
 import { isInstalled } from '../../shared/netcats.ts';
 import { ProgramRun } from '../../shared/program.ts';
 
-export const ROOT = fileURLToPath(new URL('../../../../', import.meta.url));
-export const CLUSTER_MAIN = fileURLToPath(new URL('../../../lab/servers/main.js', import.meta.url));
+export const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
+export const CLUSTER_MAIN = fileURLToPath(new URL('../../../lab/servers/main.ts', import.meta.url));
 
 export const NO_TERMINAL = 'needs script from util-linux';
 export const hasTerminal = () => spawnSync('script', ['-qec', 'true', '/dev/null']).status === 0;

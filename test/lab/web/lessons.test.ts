@@ -6,7 +6,7 @@ import { long } from '../../shared/long.ts';
 import { skip } from '../../shared/skip.ts';
 import { CHROMIUM, NO_BROWSER, openBrowser, openPage } from './browser.ts';
 
-const ROOT = new URL('../../../../', import.meta.url);
+const ROOT = new URL('../../../', import.meta.url);
 const LESSONS = readdirSync(new URL('stages', ROOT)).filter(name => /^\d-/.test(name));
 
 const read = (path: string) => readFileSync(new URL(path, ROOT), 'utf8');

@@ -7,7 +7,7 @@ import { stop as stopEsbuild } from 'esbuild';
 import { Replay } from '../../../lab/web/replay.ts';
 import { long, sample, slow } from '../../shared/long.ts';
 
-const root = fileURLToPath(new URL('../../../../', import.meta.url));
+const root = fileURLToPath(new URL('../../../', import.meta.url));
 const SHORT_RUN = { duration: 3_000 };
 
 /** Everything that a replay shows, from start to end. */

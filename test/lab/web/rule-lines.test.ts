@@ -1,5 +1,4 @@
 import { readFileSync } from 'node:fs';
-import { SourceMap } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
 import { expect } from 'chai';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
@@ -22,7 +21,7 @@ const RULES: readonly (readonly [sentence: RegExp, code: string])[] = [
 ];
 
 const linesOf = (file: string) =>
-  readFileSync(new URL(`../../../../${file}`, import.meta.url), 'utf8').split('\n');
+  readFileSync(new URL(`../../../${file}`, import.meta.url), 'utf8').split('\n');
 
 /** The line that the page shows for an event of a real node. */
 function defaultLineOf({ decision }: SceneEvent) {
@@ -33,13 +32,8 @@ function defaultLineOf({ decision }: SceneEvent) {
 
 /** The line that has run in a simulated node. */
 function tracedLineOf({ rule }: SceneEvent) {
-  const [, url, line, column] = /(file:\S+\/dist\/stages\/\S+\.js):(\d+):(\d+)/.exec(rule?.stack ?? '') ?? [];
-  if (url === undefined) return undefined;
-  const map = new SourceMap(JSON.parse(readFileSync(new URL(`${url}.map`), 'utf8')));
-  const origin = map.findOrigin(Number(line), Number(column));
-  return 'fileName' in origin
-    ? { file: origin.fileName.replace(/^(\.\.\/)+/, ''), line: origin.lineNumber }
-    : undefined;
+  const [, file, line] = /\/(stages\/\d[^/]+\/[^/]+\.ts):(\d+):/.exec(rule?.stack ?? '') ?? [];
+  return file === undefined ? undefined : { file, line: Number(line) };
 }
 
 /** A leader is replaced while it has an uncommitted entry, a node falls behind a snapshot, and another is removed. */

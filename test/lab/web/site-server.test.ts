@@ -15,7 +15,7 @@ import { makeScratchDirectory } from '../../shared/scratch.ts';
 import { skip } from '../../shared/skip.ts';
 import { hasTerminal, NO_TERMINAL, RunningLab } from '../servers/lab-terminal.ts';
 
-const SITE_SERVER = new URL('../../../lab/cluster/site-server.js', import.meta.url);
+const SITE_SERVER = new URL('../../../lab/cluster/site-server.ts', import.meta.url);
 
 const textAt = (url: string) => fetch(url).then(response => response.text(), String);
 

@@ -153,7 +153,7 @@ describe(
 );
 
 describe('the journal: real processes and system calls', () => {
-  const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
+  const writer = fileURLToPath(new URL('./journal-writer.ts', import.meta.url));
 
   long.it('a write is reported durable only after an fdatasync that started after it', function () {
     if (spawnSync('strace', ['-V']).error !== undefined) {

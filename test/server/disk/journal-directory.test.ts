@@ -17,7 +17,7 @@ import { contents, entries, entry, TempJournals, type TestJournalOptions } from 
 const journals = new TempJournals();
 afterEach(() => journals.clean());
 
-const writer = fileURLToPath(new URL('./journal-writer.js', import.meta.url));
+const writer = fileURLToPath(new URL('./journal-writer.ts', import.meta.url));
 
 /** Asserts that opening the directory fails and modifies nothing, and returns the error. */
 async function rejectionOf(path: string, options: TestJournalOptions = {}): Promise<DataDirectoryError> {

@@ -2,9 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { expect } from 'chai';
 import { long } from '../../shared/long.ts';
 
-const HEAP_MODULE = new URL('../../../server/memory/heap.js', import.meta.url);
+const HEAP_MODULE = new URL('../../../server/memory/heap.ts', import.meta.url);
 
-const ROOM_MODULE = new URL('../../../src/ports/room.js', import.meta.url);
+const ROOM_MODULE = new URL('../../../src/ports/room.ts', import.meta.url);
 
 const PRELUDE = `
   import { PROCESS_HEAP } from ${JSON.stringify(HEAP_MODULE)};

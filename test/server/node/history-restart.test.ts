@@ -12,7 +12,7 @@ import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
 const WRITES = 5_000;
-const RELEASES = fileURLToPath(new URL('../../../../test/released/', import.meta.url));
+const RELEASES = fileURLToPath(new URL('../../../test/released/', import.meta.url));
 
 async function send(address: string, request: object): Promise<Reply> {
   const reply = await LineClient.request(address, request);

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Cluster } from '../../../lab/cluster/cluster.ts';
-import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/mutants/variants.ts';
+import { NEXT_PROGRAM } from '../../../tools/chaos/next-program.ts';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
@@ -24,8 +24,7 @@ const IDS = ['n1', 'n2', 'n3'];
 // On real time, since the other version is another program.
 long.describe('stage 8: an upgrade with a held feature level', function () {
   this.timeout(300_000);
-  const next = join(DIST_DIR, 'next', `held-${process.pid}`);
-  let newProgram = PROGRAM;
+  const newProgram = PREVIOUS_RELEASE === undefined ? NEXT_PROGRAM : PROGRAM;
   let cluster: Cluster;
   let data: string;
   /** The feature level of the earlier version. */
@@ -33,12 +32,6 @@ long.describe('stage 8: an upgrade with a held feature level', function () {
   const written: string[] = [];
   const sendRequest = (id: string, message: object) => LineClient.request(cluster.node(id).address, message);
 
-  before(() => {
-    if (PREVIOUS_RELEASE !== undefined) return;
-    const tree = makeVariant(next, NEXT_VERSION_PATCHES);
-    newProgram = join(tree, 'bin/raftline.js');
-  });
-  after(() => rmSync(next, { recursive: true, force: true }));
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     written.length = 0;

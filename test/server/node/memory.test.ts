@@ -17,7 +17,7 @@ const VALUE = 'x'.repeat(400_000);
 describe('the memory limit for the data of a node', () => {
   /** The memory limit in MiB that a process with these flags detects. */
   function heapLimitWith(...flags: string[]): number {
-    const heap = new URL('../../../server/memory/heap.js', import.meta.url);
+    const heap = new URL('../../../server/memory/heap.ts', import.meta.url);
     const script = `import(${JSON.stringify(heap)}).then(({ heapCapacity }) => console.log(heapCapacity() / 2 ** 20))`;
     const { status, stdout, stderr } = spawnSync(process.execPath, [...flags, '-e', script], {
       encoding: 'utf8',

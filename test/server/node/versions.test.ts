@@ -7,7 +7,7 @@ import { DataDirectory } from '../../../server/disk/data-directory.ts';
 import { REAL_FILE_SYSTEM } from '../../../server/disk/file-system.ts';
 import { addEventsListener } from '../../../server/ports/events.ts';
 import { MAX_FEATURE_LEVEL } from '../../../server/state/command-levels.ts';
-import { DIST_DIR, makeVariant, NEXT_VERSION_PATCHES } from '../../../sim/mutants/variants.ts';
+import { NEXT_PROGRAM } from '../../../tools/chaos/next-program.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually, startCluster } from '../../shared/cluster.ts';
 import { long } from '../../shared/long.ts';
@@ -71,17 +71,10 @@ describe(
 // On real time, since the next version is another program.
 long.describe('stage 8: a mixed-version cluster', function () {
   this.timeout(120_000);
-  const next = join(DIST_DIR, 'next', String(process.pid));
-  let program: string;
   let cluster: Cluster;
   let data: string;
   const request = (id: string, message: object) => LineClient.request(cluster.node(id).address, message);
 
-  before(() => {
-    const tree = makeVariant(next, NEXT_VERSION_PATCHES);
-    program = join(tree, 'bin/raftline.js');
-  });
-  after(() => rmSync(next, { recursive: true, force: true }));
   beforeEach(async () => {
     data = mkdtempSync(join(tmpdir(), 'raftline-test-'));
     cluster = await startCluster({ stage: 8, nodes: 3, data, hasFailover: true });
@@ -94,7 +87,7 @@ long.describe('stage 8: a mixed-version cluster', function () {
   /** Starts a node again with the next version. */
   async function upgrade(id: string): Promise<void> {
     await cluster.node(id).stop();
-    cluster.node(id).program = program;
+    cluster.node(id).program = NEXT_PROGRAM;
     await cluster.node(id).start();
   }
 

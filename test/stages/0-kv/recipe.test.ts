@@ -3,11 +3,9 @@ import { once } from 'node:events';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { transformSync } from 'esbuild';
 import { PROJECT_ROOT } from '../../../lab/exercises/exercise.ts';
 import { tsconfigFor } from '../../../lab/exercises/workspace.ts';
 import { CLUSTER_STAGES, serverDirectoryOf, serverOf } from '../../../lab/servers/programs.ts';
-import { makeVariant } from '../../../sim/mutants/variants.ts';
 import { OPERATIONS } from '../../../src/kv/operations.ts';
 import { LineClient } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -47,42 +45,36 @@ const STORING_WRITES = Object.entries(REUSED_NAMES).map(
   }),`,
 );
 
-/** Writes a file of the project to the copy, with code added after a line. Returns the new text. */
-function insert(file: string, line: string, code: string, imports = ''): string {
+/** Writes a file of the project to the copy, with code added after a line. */
+function insert(file: string, line: string, code: string, imports = ''): void {
   const source = imports + readFileSync(join(PROJECT_ROOT, file), 'utf8');
   expect(source).to.include(line);
   const text = source.replace(line, () => `${line}\n${code}`);
   writeFileSync(join(COPY, file), text);
-  return text;
 }
 
-const serverIn = (stage: number, directory: string, extension: string) =>
-  join(directory, 'stages', serverDirectoryOf(stage), `server.${extension}`);
+const serverIn = (stage: number, directory: string) =>
+  join(directory, 'stages', serverDirectoryOf(stage), 'server.ts');
 
 long.describe('the recipe for adding an operation, followed in a copy', function () {
   this.timeout(120_000);
-  const dist = join(COPY, 'dist');
 
   before(function () {
     if ('append' in OPERATIONS) skip(this, 'this clone has already followed the recipe');
-    makeVariant(COPY, []);
-    for (const directory of ['src', 'stages'])
-      cpSync(join(PROJECT_ROOT, directory), join(COPY, directory), { recursive: true });
-    const table = insert(
+    for (const path of ['src', 'stages', 'package.json'])
+      cpSync(join(PROJECT_ROOT, path), join(COPY, path), { recursive: true });
+    insert(
       TABLE,
       'export const OPERATIONS = {',
       blockOf('ts') + REJECTING_WRITE + STORING_WRITES.join(''),
       REJECTING_IMPORT,
     );
-    const compiled = join(dist, TABLE.replace('.ts', '.js'));
-    rmSync(compiled); // a link to the project's own file
-    writeFileSync(compiled, transformSync(table, { loader: 'ts' }).code.replaceAll('.ts";', '.js";'));
   });
   beforeEach(() => insert(SCHEMA, 'message Write {', blockOf('proto')));
   after(() => rmSync(COPY, { recursive: true, force: true }));
 
   it('all small servers still compile', () => {
-    const servers = [0, ...CLUSTER_STAGES].map(stage => serverIn(stage, '.', 'ts'));
+    const servers = [0, ...CLUSTER_STAGES].map(stage => serverIn(stage, '.'));
     writeFileSync(join(COPY, 'tsconfig.json'), tsconfigFor(...servers));
     const compiler = join(PROJECT_ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
     const { status, stdout } = spawnSync(process.execPath, [compiler, '-p', COPY], { encoding: 'utf8' });
@@ -90,7 +82,7 @@ long.describe('the recipe for adding an operation, followed in a copy', function
   });
 
   it('stage 0 answers the new write and the new read', async () => {
-    const server = spawn(process.execPath, [serverIn(0, dist, 'js'), '0']);
+    const server = spawn(process.execPath, [serverIn(0, COPY), '0']);
     const closed = once(server, 'close');
     try {
       const address = String(await once(server.stdout, 'data'))
@@ -107,7 +99,7 @@ long.describe('the recipe for adding an operation, followed in a copy', function
   for (const stage of sample(CLUSTER_STAGES, 3)) {
     describe(`stage ${stage}`, () => {
       const start = SmallServers.forEachTest(stage);
-      const server = serverIn(stage, dist, 'js');
+      const server = serverIn(stage, COPY);
       const hasLog = stage >= FIRST_STAGE_WITH_LOG;
 
       it(`the new write reaches every node${hasLog ? ', and outlasts a restart of all' : ''}`, async () => {

@@ -22,7 +22,7 @@ import { runInProcess } from '../../shared/program.ts';
 import { makeScratchDirectory } from '../../shared/scratch.ts';
 import { simulated } from '../../shared/simulated.ts';
 
-const DIST = new URL('../../../', import.meta.url);
+const ROOT = new URL('../../../', import.meta.url);
 
 describe(
   'the small server follows the protocol',
@@ -133,19 +133,17 @@ describe('the small server on real sockets', () => {
     'serving a get executes code from at most nine source files, with at most 700 lines besides the operations',
     async () => {
       // A worker thread has its own coverage, which the code of other tests cannot enter.
-      const [urls] = (await once(new Worker(new URL('coverage-worker.js', import.meta.url)), 'message')) as [
+      const [urls] = (await once(new Worker(new URL('coverage-worker.ts', import.meta.url)), 'message')) as [
         string[],
       ];
       const files = urls
-        .filter(url => url.startsWith(DIST.href))
-        .map(url => url.slice(DIST.href.length).replace(/\.js$/, '.ts'))
+        .filter(url => url.startsWith(ROOT.href))
+        .map(url => url.slice(ROOT.href.length))
         .filter(file => /^(src|stages|config|server)\//.test(file));
       // The table grows with each operation that the owner of a clone adds.
       const fixedFiles = files.filter(file => file !== 'src/kv/operations.ts');
       const lines = fixedFiles.flatMap(file =>
-        readFileSync(new URL(`../${file}`, DIST), 'utf8')
-          .trimEnd()
-          .split('\n'),
+        readFileSync(new URL(file, ROOT), 'utf8').trimEnd().split('\n'),
       );
       expect(files).to.include.members(['stages/0-kv/server.ts', 'src/kv/keyspace.ts']);
       expect(files.length, files.join()).to.be.at.most(9);
@@ -178,7 +176,7 @@ describe('the small server and the small client as programs', () => {
   let directory = '';
   before(() => {
     directory = makeScratchDirectory();
-    symlinkSync(fileURLToPath(new URL('stages', DIST)), join(directory, 'link'), 'junction');
+    symlinkSync(fileURLToPath(new URL('stages', ROOT)), join(directory, 'link'), 'junction');
   });
   after(() => rmSync(directory, { recursive: true }));
 
@@ -188,17 +186,17 @@ describe('the small server and the small client as programs', () => {
   slow.it(
     'the server and the client run through a symlink, and a second server reports the taken port',
     async () => {
-      const program = run('0-kv/server.js', '0');
+      const program = run('0-kv/server.ts', '0');
       try {
         const [banner] = await once(program.stdout, 'data');
         const port = String(portOf({ address: String(banner) }));
         const output = await run(
-          '1-client/client.js',
+          '1-client/client.ts',
           port,
           '{"op":"set","key":"a","value":"1"}',
         ).stdout.toArray();
         expect(output.join('')).to.equal('{"ok":true,"rev":1,"mod":1}\n');
-        const errors = await run('0-kv/server.js', port).stderr.toArray();
+        const errors = await run('0-kv/server.ts', port).stderr.toArray();
         expect(errors.join('')).to.match(/^cannot listen on [\d.:]+: the port is taken[^\n]*\n$/);
       } finally {
         program.kill();

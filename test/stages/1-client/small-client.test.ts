@@ -134,7 +134,7 @@ describe('the small client', () => {
 });
 
 slow.describe('the command line of the small client', () => {
-  const program = fileURLToPath(new URL('../../../stages/1-client/client.js', import.meta.url));
+  const program = fileURLToPath(new URL('../../../stages/1-client/client.ts', import.meta.url));
 
   it('the client exits after its last reply, with status 1 if a request has failed', async () => {
     const server = await listenOnLoopback(createKvServer());
@@ -157,6 +157,6 @@ slow.describe('the command line of the small client', () => {
     long.it(`the client prints its usage for ${mistake}`, () => {
       const result = spawnSync(process.execPath, [program, ...args], { encoding: 'utf8' });
       expect(result).to.include({ status, stdout: '' });
-      expect(result.stderr).to.match(/^(?:.*\n)?usage: client\.js PORT REQUEST.*\n$/);
+      expect(result.stderr).to.match(/^(?:.*\n)?usage: client\.ts PORT REQUEST.*\n$/);
     });
 });

@@ -2,5 +2,5 @@ import { fileURLToPath } from 'node:url';
 import protobuf from 'protobufjs';
 
 export const SCHEMA = protobuf.loadSync(
-  fileURLToPath(new URL('../../../../stages/3-protobuf/peers.proto', import.meta.url)),
+  fileURLToPath(new URL('../../../stages/3-protobuf/peers.proto', import.meta.url)),
 );

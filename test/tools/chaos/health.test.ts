@@ -6,7 +6,6 @@ import { expect } from 'chai';
 import { service as healthService } from 'grpc-health-check';
 import { poll } from '../../../lab/cluster/poll.ts';
 import { STAGES } from '../../../server/stages/stages.ts';
-import { DIST_DIR, makeVariant, type Patch } from '../../../sim/mutants/variants.ts';
 import { AvailabilityMonitor } from '../../../tools/chaos/availability.ts';
 import { lastingFaults } from '../../../tools/chaos/faults/lasting.ts';
 import { checkFaultIsReported, checkStallsEnd, HEALTH_CHECKS } from '../../../tools/chaos/health.ts';
@@ -16,13 +15,6 @@ import { freePort } from '../../../tools/shared/free-ports.ts';
 import { full, long } from '../../shared/long.ts';
 
 const stage = STAGES.at(-1)?.number ?? 0;
-
-/** A node that never notices a stall. */
-const NO_STALL_DETECTION: Patch = {
-  file: 'server/replica/cluster/health.js',
-  find: 'Math.max(NODE_STALLED_AFTER_MS, ',
-  replace: 'Math.max(Infinity, ',
-};
 
 /** The status that the gRPC health service reports for a service. */
 function grpcHealth(client: Client, service: string): Promise<string> {
@@ -41,15 +33,12 @@ function grpcHealth(client: Client, service: string): Promise<string> {
 
 long.describe('health checks on real processes', function () {
   this.timeout(180_000);
-  const variant = join(DIST_DIR, 'silent', `${process.pid}`);
   let directory: string;
 
   beforeEach(() => {
     directory = mkdtempSync(join(tmpdir(), 'raftline-health-'));
   });
-  afterEach(() => {
-    for (const path of [directory, variant]) rmSync(path, { recursive: true, force: true });
-  });
+  afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
   /** Stalls the disks under a steady load, runs the checks, repairs the disks, and calls `afterRepair`. */
   async function stallFollowers(
@@ -158,8 +147,7 @@ long.describe('health checks on real processes', function () {
   });
 
   full.it('the health checks fail for a mutant without stall detection', async () => {
-    const tree = makeVariant(variant, [NO_STALL_DETECTION]);
-    const verdicts = await stallFollowers(join(tree, 'bin/raftline.js'));
+    const verdicts = await stallFollowers(join(import.meta.dirname, 'silent-program.ts'));
     const failed = verdicts.all.filter(({ failures }) => failures.length > 0).map(({ name }) => name);
     // If the leader is deposed on a busy machine, the metrics and probes correctly report that there is no leader.
     expect(failed).to.include.members([HEALTH_CHECKS.status, HEALTH_CHECKS.log]);

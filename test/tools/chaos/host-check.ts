@@ -8,7 +8,7 @@ import { findMissingPrograms } from '../../../tools/chaos/hosts/build.ts';
 import { HOST_FAULTS, type HostFaultName } from '../../../tools/chaos/hosts/faults.ts';
 import { skip } from '../../shared/skip.ts';
 
-const CHAOS = fileURLToPath(new URL('../../../tools/chaos/main.js', import.meta.url));
+const CHAOS = fileURLToPath(new URL('../../../tools/chaos/main.ts', import.meta.url));
 const TIMEOUT_MS = 1_200_000;
 
 /* The check mostly waits, so two files share its faults and run side by side. */

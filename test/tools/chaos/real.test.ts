@@ -47,7 +47,7 @@ long.describe('chaos on real processes', function () {
   }
 
   it('a short run of faults finds no violation', async () => {
-    const program = fileURLToPath(new URL('../../../tools/chaos/main.js', import.meta.url));
+    const program = fileURLToPath(new URL('../../../tools/chaos/main.ts', import.meta.url));
     const json = join(directory, 'report.json');
     const { seed } = options(3);
     // Run chaos in a child process, since it may need its own mount namespace.

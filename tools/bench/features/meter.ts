@@ -1,5 +1,7 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { transformSync } from 'esbuild';
 import { readOptionalFile } from '../../../cli/program/optional-file.ts';
 import { poll } from '../../../lab/cluster/poll.ts';
 import { peakMemoryBytes } from '../processes.ts';
@@ -36,7 +38,10 @@ export class Meter {
   constructor(directory: string) {
     mkdirSync(directory);
     this.#directory = directory;
-    const probe = new URL('probe.js', import.meta.url);
+    // Stripping the probe's types would count as the memory and CPU time of the measured process.
+    const { code } = transformSync(readFileSync(new URL('probe.ts', import.meta.url)), { loader: 'ts' });
+    const probe = pathToFileURL(`${directory}-probe.mjs`);
+    writeFileSync(probe, code);
     probe.searchParams.set('reports', directory);
     this.nodeFlags = [...V8_FLAGS, '--import', probe.href];
   }

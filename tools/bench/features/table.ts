@@ -45,7 +45,7 @@ async function runTrial(row: Row, size: number, plan: FeaturesPlan): Promise<Tri
   const env = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !name.startsWith('RAFTLINE_')),
   );
-  const script = fileURLToPath(new URL('trial.js', import.meta.url));
+  const script = fileURLToPath(new URL('trial.ts', import.meta.url));
   const child = fork(script, [JSON.stringify(trial)], { execArgv: V8_FLAGS, env, detached: true });
   const exited = once(child, 'exit');
   const result = await new Promise<TrialResult>(resolve => {

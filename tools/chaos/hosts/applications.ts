@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { readOptionalFile } from '../../../cli/program/optional-file.ts';
 import { runProgram } from '../programs.ts';
-import { type Build, compiledProgram, PROGRAM_SOURCES } from './build.ts';
+import { type Build, PROGRAM_SOURCES, programSource } from './build.ts';
 import type { Host } from './host.ts';
 import type { Instance, Launch } from './instance.ts';
 import type { LeaseObserver } from './leases.ts';
@@ -76,7 +76,7 @@ function libraryApplications({ library }: Build, { addresses, grpcAddresses }: S
     const launch =
       (mode: string) =>
       ({ id, cacheFile }: Instance): Launch => ({
-        argv: [process.execPath, compiledProgram('library'), library, mode, id, cacheFile],
+        argv: [process.execPath, programSource('library'), library, mode, id, cacheFile],
         env: { RAFTLINE_ADDRESS: list.join() },
         reports: true,
       });

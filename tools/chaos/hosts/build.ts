@@ -1,13 +1,12 @@
 import { copyFileSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { PACKAGE } from '../../../src/wire/version.ts';
 import { runProgram, succeeds } from '../programs.ts';
 
 export const PROGRAM_SOURCES = join(PACKAGE.directory, 'tools/chaos/hosts/programs');
 
-export function compiledProgram(name: string): string {
-  return fileURLToPath(new URL(`programs/${name}.js`, import.meta.url));
+export function programSource(name: string): string {
+  return join(PROGRAM_SOURCES, `${name}.ts`);
 }
 
 /** The build of raftline under test: its program, its library, and its Python and Go clients. */

@@ -1,7 +1,7 @@
 import { appendFileSync, copyFileSync, cpSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CAN_MOUNT, SmallDisk } from '../small-disk.ts';
-import { compiledProgram } from './build.ts';
+import { programSource } from './build.ts';
 import { PASSWORD, type Store, USER } from './store.ts';
 
 const DISKS = ['log', 'tmp', 'cache', 'output'] as const;
@@ -81,7 +81,7 @@ export class Host {
   }
 
   installServer(): void {
-    const script = `#!/bin/sh\nexec '${process.execPath}' '${compiledProgram('server')}' "$@"\n`;
+    const script = `#!/bin/sh\nexec '${process.execPath}' '${programSource('server')}' "$@"\n`;
     writeFileSync(this.serverProgram, script, { mode: 0o755 });
   }
 

@@ -12,7 +12,7 @@ afterEach(() => journals.clean());
 
 /** A process that runs the command with the flags in its argument, and prints its memory use. */
 const PROGRAM = `
-  const { log } = await import(${JSON.stringify(new URL('../../../../cli/commands/nodes/log.js', import.meta.url))});
+  const { log } = await import(${JSON.stringify(new URL('../../../../cli/commands/nodes/log.ts', import.meta.url))});
   const flags = JSON.parse(process.argv[1]);
   // The system's peak RSS is useless here, because a new process inherits that of its parent.
   let most = 0;

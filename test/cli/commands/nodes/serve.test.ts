@@ -172,7 +172,7 @@ describe('raftline serve', () => {
   }
 
   long.it('a node exits with npm only if the npm script runs it directly in the foreground', () => {
-    const module = JSON.stringify(new URL('../../../../cli/program/npm.js', import.meta.url).href);
+    const module = JSON.stringify(new URL('../../../../cli/program/npm.ts', import.meta.url).href);
     const code = `import(${module}).then(npm => console.log(String(npm.endWithNpm())))`;
     for (const [script, endsWithNpm] of [
       ['node -e "$CODE" 2>&1 && true', true],

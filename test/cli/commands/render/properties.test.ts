@@ -9,7 +9,7 @@ import { skip } from '../../../shared/skip.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
 const SPRING_DIRECTORY = fileURLToPath(
-  new URL('../../../../../test/cli/commands/render/spring/', import.meta.url),
+  new URL('../../../../test/cli/commands/render/spring/', import.meta.url),
 );
 const TOOL_TIMEOUT_MS = 180_000;
 

@@ -12,7 +12,7 @@ import { ONE_NODE } from './etcd-cluster.ts';
  * etcd's recorded replies to the script. After changing the script, record them with:
  * npm run compat -- apisix --save test/server/api/etcd
  */
-const RECORDED = fileURLToPath(new URL('../../../../../test/server/api/etcd/apisix.txt', import.meta.url));
+const RECORDED = fileURLToPath(new URL('../../../../test/server/api/etcd/apisix.txt', import.meta.url));
 
 describe('requests recorded against etcd', () => {
   const cluster = TestCluster.forSuite(ONE_NODE);

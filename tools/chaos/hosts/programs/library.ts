@@ -1,5 +1,5 @@
 /*
- * An application of the client library. Usage: library.js LIBRARY calls|watch ID CACHE_FILE
+ * An application of the client library. Usage: library.ts LIBRARY calls|watch ID CACHE_FILE
  * It prints what it knows as lines of a name and a value.
  */
 import { once } from 'node:events';

@@ -1,4 +1,4 @@
-/* The server that `env`, `register`, `lock` and `elect` wrap. Usage: server.js DIRECTORY FAILURE_FILE */
+/* The server that `env`, `register`, `lock` and `elect` wrap. Usage: server.ts DIRECTORY FAILURE_FILE */
 import { appendFileSync, existsSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 
