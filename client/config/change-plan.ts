@@ -27,8 +27,9 @@ import type { CallOptions } from '../options.ts';
 import { type ApplyOptions, checkFitsOneRevision, commit, dryRun, isRangeConflict } from './commit.ts';
 import { diffIdOf } from './diff-id.ts';
 import { readBasesOf, Snapshot } from './environments.ts';
+import { findMisspellings } from './misspelt-layer.ts';
 import { readNeighbours } from './neighbours.ts';
-import { type ReviewedPlan, type ReviewedWrite, reviewWithSchemas } from './review.ts';
+import { judge, type ReviewedPlan, type ReviewedWrite, reviewWithSchemas } from './review.ts';
 import { withoutReencryptions } from './target.ts';
 
 /** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
@@ -92,6 +93,11 @@ export async function changePlanOf(
 ): Promise<PlanWithFindings> {
   const { base, keys, rev } = state;
   const goal = { ...requested, values: await withoutReencryptions(target, requested.values, identity) };
+  const { restores } = traitsOf(goal);
+  const [reviewed, slips] = await Promise.all([
+    restores ? target : withContext(context, state, target, goal, options),
+    findMisspellings(context, restores ? [] : [base]),
+  ]);
   const {
     writes: unsorted,
     conditions,
@@ -99,11 +105,8 @@ export async function changePlanOf(
     hidden = [],
     leased = [],
     skipped = [],
-  } = await reviewWithSchemas(
-    context,
-    traitsOf(goal).restores ? target : await withContext(context, state, target, goal, options),
-    goal,
-  );
+  } = await reviewWithSchemas(context, reviewed, goal);
+  if (unsorted.length > 0) judge(slips);
   const writes = unsorted.toSorted((a, b) => byCodePoint(a.key, b.key));
   const decrypted = await decryptCopies(context, target, goal, writes, identity, options);
   const skippedAs = (wanted: string) =>

@@ -46,6 +46,11 @@ export async function findSlips(context: ClientContext, names: readonly string[]
   return slips.flat();
 }
 
+/** For a writer of whole documents, which may well fill an emptied layer again. */
+export async function findMisspellings(context: ClientContext, names: readonly string[]): Promise<Finding[]> {
+  return (await findSlips(context, names)).filter(({ code }) => code === 'layer-misspelt');
+}
+
 /** For `settings`, which may start on its defaults, but not because of a slip. */
 export async function rejectSlips(context: ClientContext, prefixes: readonly string[]): Promise<void> {
   // The settings are loaded, so an outage that begins now must not keep the application from starting.

@@ -14,7 +14,7 @@ import {
   type Target,
   type Version,
 } from '../../../config/engine/plan.ts';
-import { mayBeRefused, secretsOf } from '../../../config/engine/secrets.ts';
+import { mayBeRefused, nearMissesOf, secretsOf } from '../../../config/engine/secrets.ts';
 import { rejectRequest } from '../../../src/wire/errors.ts';
 import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { excerpt } from '../../../src/wire/text.ts';
@@ -22,6 +22,7 @@ import type { Identity } from '../../age/identity.ts';
 import type { Client } from '../../client.ts';
 import { readBaseEntries, Snapshot } from '../../config/environments.ts';
 import { mayBeApplied, withRestoredBases } from '../../config/layer-records.ts';
+import { findMisspellings } from '../../config/misspelt-layer.ts';
 import { readNeighbours } from '../../config/neighbours.ts';
 import type { Policy } from '../../config/policies.ts';
 import {
@@ -172,26 +173,24 @@ export class ImportPlanner {
       );
       return this.#planBulkData(base);
     }
-    const [baseKeys, members, surroundings, own, user, firstPage] = await Promise.all([
+    const [baseKeys, members, surroundings, own, user, firstPage, slips] = await Promise.all([
       this.#readBaseKeysNear(base, new Set(keys.flatMap(directoriesOf))),
       this.#readMembers(base, segments, values),
       readSurroundings(this.#context, base, {}),
       readEntries(this.#context, values.has(base) ? [base] : []),
       request.file && this.#context.request('whoami', {}).catch(ignoreUnsupported),
       request.isExport ? undefined : this.#readFirstPage(base),
+      findMisspellings(this.#context, request.isExport ? [] : [base]),
     ]);
     await this.#loadBases([...baseKeys, ...(members?.entries ?? [])], () =>
       values.entries().map(([key, { value }]) => ({ key, value: value ?? '' })),
     );
-    if (members === undefined) return this.#planBulkData(base);
-    return this.#planDocument(base, {
-      values,
-      segments,
-      members,
-      around: [...surroundings, ...own],
-      user,
-      firstPage,
-    });
+    const around = [...surroundings, ...own];
+    const plan = await (members === undefined
+      ? this.#planBulkData(base)
+      : this.#planDocument(base, { values, segments, members, around, user, firstPage }));
+    judge(slips);
+    return plan;
   }
 
   /** The base keys of the layers around a prefix, and of the applied ones below it, or those of them in `directories`. */
@@ -428,7 +427,10 @@ export class ImportPlanner {
       const secrets = [...secretsOf(this.#basis.policies, key, value)];
       if (secrets.length > 0) secretChars += comparedCharsOf(key, value);
       const isPlannedSecret = secrets.length > 0 && secretChars <= MAX_PRUNED_SECRET_CHARS;
-      if (isPlannedSecret || comparedKeys.has(key) || isOutline(key, value)) planned.set(key, entry);
+      // The file may have renamed a key that a pattern narrowly misses.
+      const isNearMiss = nearMissesOf(this.#basis.policies, key).length > 0;
+      if (isPlannedSecret || isNearMiss || comparedKeys.has(key) || isOutline(key, value))
+        planned.set(key, entry);
       else if (secrets.length > 0) {
         planned.set(key, { value: '', mod: entry.mod });
         kept.push(key);

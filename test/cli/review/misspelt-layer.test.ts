@@ -1,3 +1,5 @@
+import { rmSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { findSlips } from '../../../client/config/misspelt-layer.ts';
@@ -76,6 +78,22 @@ slow.describe(
       expect(await cluster.run('list', '/shop/prod/')).to.include({ out: '' });
       expect(await cluster.run('set', '/shop/prod/a', '1', '--yes')).to.include({ status: 0, err: '' });
       expect(await cluster.run('set', '/shop/prod/b', '2')).to.include({ status: 0, err: '' });
+    });
+
+    it('stops an import, an edit and a promotion too', async () => {
+      const file = cluster.write('b.yaml', 'password: hunter2');
+      cluster.env.VISUAL = `cp ${file}`;
+      for (const args of [
+        ['import', file, '--prefix=/shop/prod/'],
+        ['edit', '/shop/prod/', '--format=yaml'],
+        ['promote', '/shop/staging/', '/shop/prod/'],
+      ]) {
+        const { status, err } = await cluster.run(...args);
+        const [, unsaved] = /saved in (\S+)/.exec(err) ?? [];
+        if (unsaved !== undefined) rmSync(dirname(unsaved), { recursive: true });
+        expect(err).to.match(/"\/shop\/prod\/" has no key.*"\/shop\/production\/".*set --yes/);
+        expect(status).to.equal(2);
+      }
     });
 
     it('makes set ask for --yes in an emptied layer, and for apply if that had a base', async () => {
