@@ -1,18 +1,23 @@
 /* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
 
 import { baseKeyOf, formatBase, isBaseKey } from '../../../config/document/base.ts';
+import { hasOutlineName } from '../../../config/document/listing.ts';
 import { EMPTY_OUTLINE, outlineKeyOf } from '../../../config/document/outline.ts';
 import type { JsonParser } from '../../../config/document/tree.ts';
 import type { FlatMembers, Texts } from '../../../config/engine/environment.ts';
 import type { Plan, Target, Version, Write } from '../../../config/engine/plan.ts';
 import { type ListedPolicy, POLICY_SETTINGS } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
+import { ignoreUnreadable } from '../../config/bases.ts';
+import { Snapshot } from '../../config/environments.ts';
+import { Excerpts } from '../../config/excerpts.ts';
 import { lockKeyOf, provenanceKeyOf, recordKeyOf } from '../../config/layer-records.ts';
 import { type ReviewedPlan, review } from '../../config/review.ts';
 import { contextOfClient, loadPolicies, loadTarget } from '../../config/target.ts';
 import type { ReplyTo } from '../../connection/call.ts';
 import { backOff } from '../../context/context.ts';
 import { localError } from '../../errors.ts';
+import { textsOf } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
 import { LayerSource, type ProvenanceConflict } from './layer-source.ts';
 import {
@@ -98,7 +103,8 @@ export async function planLayers<Layer extends WantedLayer>(
       context.request('whoami', {}),
     ]);
     const loading = loadPolicies(context);
-    const targets = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix, loading)));
+    const loaded = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix, loading)));
+    const targets = await withOverriddenKeys(client, layers, loaded);
     // A run replaces its locks by records in one revision. So in this order, any run since `rev` shows in one of them.
     const locks = await readAll(lockKeyOf);
     const [records, provenances] = await Promise.all([readAll(recordKeyOf), readAll(provenanceKeyOf)]);
@@ -123,6 +129,40 @@ export async function planLayers<Layer extends WantedLayer>(
     if (attempt === 1) onWait();
     await backOff(context, attempt);
   }
+}
+
+/** Gives each target what its stored bases have around the keys that the run adds, since those may override a secret. */
+function withOverriddenKeys(
+  client: Client,
+  layers: readonly WantedLayer[],
+  targets: readonly Target[],
+): Promise<Target[]> {
+  const { read } = new Snapshot(contextOfClient(client));
+  const loaded = new Map(
+    targets.map(({ base, entries }) => [
+      base,
+      textsOf([...entries].flatMap(([key, { value }]) => (key.startsWith(base) ? { key, value } : []))),
+    ]),
+  );
+  return Promise.all(
+    layers.map(async ({ prefix, bases, values }, index) => {
+      const target = targets[index] as Target;
+      const added = [...values.keys()].filter(key => !target.entries.has(key) && !hasOutlineName(key));
+      if (added.length === 0 || bases.length === 0) return target;
+      const excerpts = new Excerpts(added.map(key => key.slice(prefix.length)));
+      const baseEntries = new Map<string, Version>();
+      const stack = stackOf({ prefix, bases });
+      for (const [depth, base] of bases.entries()) {
+        const texts =
+          loaded.get(base.prefix) ?? (await read(base.prefix).catch(ignoreUnreadable)) ?? new Map();
+        for (const [key, value] of excerpts.of({ prefix: base.prefix, texts }).texts)
+          baseEntries.set(key, { value });
+        const above = stack[depth + 1] as string;
+        baseEntries.set(baseKeyOf(above), { value: formatBase(above, base.prefix) });
+      }
+      return { ...target, baseEntries };
+    }),
+  );
 }
 
 /** A manifest may list another one's layer, to build on it. Its runs go on while that layer only lacks its base. */

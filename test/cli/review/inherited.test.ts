@@ -174,8 +174,20 @@ describe(
       await client.set('/other/debug', 'flase');
       await passes('promote', '/other/', '/canary/');
       await client.set('/other/db/password', REFERENCE);
-      await refuses('would replace the secret', 'promote', '/other/', '/canary/');
+      await refuses('would replace the secret', 'promote', '/other/', '/canary/', '--include-encrypted');
       await refuses('would replace the secret', 'move', '/other/db/', '/canary/db/');
+    });
+
+    slow.it('guards an inherited secret in apply, whether the run selects its base or not', async () => {
+      await passes('set', '/common/mail/password', 'hunter2');
+      cluster.write('common.yaml', 'mail: {password: hunter2}');
+      cluster.write('prod.yaml', 'mail: smtp/new');
+      const layers = '{ /common/: { file: common.yaml }, /prod/: { file: prod.yaml, base: /common/ } }';
+      const apply = ['apply', '--file', cluster.write('raftline.yaml', `layers: ${layers}`), '--overwrite'];
+      for (const selection of [[], ['/prod/']])
+        await refuses('would lose the secret "/prod/mail/password"', ...apply, ...selection);
+      cluster.write('prod.yaml', 'mail: {host: smtp}');
+      await passes(...apply, '/prod/');
     });
 
     slow.it('skips a base that the user may not read', async () => {
