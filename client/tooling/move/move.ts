@@ -37,8 +37,8 @@ const MAX_ATTEMPTS = 100;
 /** A large batch may keep conflicting with an application's writes, so it is split after this many attempts. */
 const MAX_ATTEMPTS_IF_LARGE = 3;
 
-/** Stands for a value of the destination that is not needed. */
-const UNREAD: Version = { value: '' };
+/** Stands for a value of the destination that is not needed yet. To the rules, the key has a value, but no secret to lose. */
+const UNREAD: Version = { value: 'unread', plain: '' };
 
 export interface MovedBatch {
   readonly moved: number;
@@ -155,17 +155,21 @@ export class KeyMover {
       const entries = new Map([...aroundOf(names), ...this.#destinationAt([...below, ...names])]);
       const neighbours = await readNeighbours(context, { entries, policies }, names, () => false, read);
       findings.push(...(await reviewOf(batch, entries, neighbours)));
-      // The size of a batch says nothing about the values that it replaces, so those are read one after the other.
+      // The size of a batch says nothing about the values that it replaces, so those are read in batches of their own.
       const originals = new Map(batch.map(entry => [this.#newKeyOf(entry.key), entry]));
-      for await (const replaced of streamEntries(
+      const unread = streamEntries(
         context,
         names.filter(name => this.#destination.get(name) === UNREAD),
-      )) {
+      );
+      const asWrite = ({ key, value }: Entry): TxnOp[] => [{ op: 'set', key, value: value ?? '' }];
+      for await (const replaced of batchesOf(unread, asWrite, MAX_WRITES_PER_REVISION)) {
+        const keys = replaced.map(({ key }) => key);
         // A moved outline has the type of the new value.
-        const moved = [...directoriesOf(replaced.key).map(outlineKeyOf), replaced.key].flatMap(
-          key => originals.get(key) ?? [],
+        const outlines = new Set(keys.flatMap(directoriesOf).map(outlineKeyOf));
+        const moved = [...outlines, ...keys].flatMap(key => originals.get(key) ?? []);
+        findings.push(
+          ...(await reviewOf(moved, new Map<string, Version>([...aroundOf(keys), ...byKey(replaced)]))),
         );
-        findings.push(...(await reviewOf(moved, aroundOf([replaced.key]).set(replaced.key, replaced))));
       }
     }
     return findings;

@@ -8,6 +8,7 @@ import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { isInRange } from '../../../src/wire/key-ranges.ts';
 import type { ListedPolicy, Violation } from '../../../src/wire/policy-ops.ts';
 import type { Client } from '../../client.ts';
+import { ignoreUnreadable } from '../../config/bases.ts';
 import { type ChangedEnvironment, readBaseEntries } from '../../config/environments.ts';
 import { mayBeLayer, withRecords } from '../../config/layer-records.ts';
 import { findSlips } from '../../config/misspelt-layer.ts';
@@ -18,9 +19,11 @@ import { type Fields, objectsIn } from '../../connection/call.ts';
 import { distinctPolicies } from '../../encryption/policy-loader.ts';
 import { type ValueField, valueFieldsOf } from '../../encryption/value-fields.ts';
 import { ignoring } from '../../errors.ts';
+import { rangeOfPrefix } from '../../keys/key-selection.ts';
 import { commonPrefixOf } from '../../keys/prefixes.ts';
 import { readScattered } from '../../keys/scattered.ts';
 import { textsOf } from '../../keys/surroundings.ts';
+import type { Entry } from '../../results.ts';
 import { policiesAround } from '../secrets/secret-keys.ts';
 import { AffectedEnvironments, findOverrides } from './affected-environments.ts';
 
@@ -48,11 +51,11 @@ export async function reviewRequest(
   const [succeeded = [], failed = []] = [request.op === 'txn' ? request.then : request, request.else].map(
     outcomesOf,
   );
-  const removed = [...succeeded, ...failed].flat().flatMap(removedPrefixOf);
-  if (written.length + removed.length === 0) return { succeeded: [], failed: [] };
+  const removals = [...succeeded, ...failed].flat().filter(step => removedPrefixOf(step).length > 0);
+  if (written.length + removals.length === 0) return { succeeded: [], failed: [] };
   const affected = new AffectedEnvironments(client);
   const [{ entries, ...target }, slips] = await Promise.all([
-    loadTarget(client, written, removed, affected),
+    loadTarget(client, written, removals, affected),
     findSlips(contextOfClient(client), confirmation?.isGiven ? [] : written.map(({ key }) => key)),
   ]);
   const edited = entries.get(request.key as string);
@@ -98,7 +101,7 @@ export async function reviewRequest(
 async function loadTarget(
   client: Client,
   written: readonly ValueField[],
-  removed: readonly string[],
+  removals: readonly Fields[],
   affected: AffectedEnvironments,
 ): Promise<
   Omit<Target, 'policies'> & {
@@ -108,6 +111,7 @@ async function loadTarget(
 > {
   const context = contextOfClient(client);
   const keys = written.map(({ key }) => key);
+  const removed = removals.flatMap(removedPrefixOf);
   const names = [...keys, ...removed];
   const entries = new Map<string, Version>();
   // A key that is only removed matters if the same request adds another.
@@ -144,14 +148,17 @@ async function loadTarget(
     return all;
   }
 
-  const [all, recorded, baseEntries, neighbours] = await Promise.all([
+  const mayLoseSecrets = keys.length > 0 && own.some(({ sensitive, encrypt }) => sensitive ?? encrypt);
+  const [all, recorded, baseEntries, neighbours, removedEntries] = await Promise.all([
     findAffected(),
     recording,
     readBaseEntries(baseKeys, affected.snapshot.read),
     recording.then(policies =>
       readNeighbours(context, { entries, policies }, keys, key => around.has(key), affected.snapshot.read),
     ),
+    Promise.all(mayLoseSecrets ? removals.map(step => readRemovedRange(client, step)) : []),
   ]);
+  for (const { key, value } of removedEntries.flat()) entries.set(key, { value });
   return {
     base: '',
     entries,
@@ -159,6 +166,14 @@ async function loadTarget(
     baseEntries,
     policies: distinctPolicies([...all, ...own, ...recorded]),
   };
+}
+
+/** The first page of the keys that a step removes, if it removes a prefix or a range. */
+async function readRemovedRange(client: Client, { key, to, prefix }: Fields): Promise<readonly Entry[]> {
+  const isRange = typeof key === 'string' && typeof to === 'string';
+  const range = typeof prefix === 'string' ? rangeOfPrefix(prefix) : isRange ? { key, to } : undefined;
+  const page = range && (await contextOfClient(client).request('range', range).catch(ignoreUnreadable));
+  return page?.entries ?? [];
 }
 
 /** What the keys that a step removes begin with. */

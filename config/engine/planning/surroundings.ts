@@ -36,6 +36,7 @@ export function listedRivalsOf(keys: Iterable<string>, known: Target['entries'])
 
 /** An outline still lists a member that was removed. */
 export class Surroundings extends OutlineIndex {
+  #membersByParent: Map<string, string[]> | undefined;
   #keysBySpelling: Map<string, string[]> | undefined;
   /** For each listed name with a slash, its key, by the directory that its first part looks like. */
   #namesWithSlash: Map<string, string> | undefined;
@@ -66,7 +67,13 @@ export class Surroundings extends OutlineIndex {
   }
 
   membersBelow(key: string): string[] {
-    return this.isSection(key) ? [...this.members.keys()].filter(member => member.startsWith(`${key}/`)) : [];
+    if (!this.isSection(key)) return [];
+    if (this.#membersByParent === undefined) {
+      this.#membersByParent = new Map();
+      for (const member of this.members.keys())
+        for (const parent of parentsOf(member)) this.#membersByParent.getOrInsert(parent, []).push(member);
+    }
+    return this.#membersByParent.get(key) ?? [];
   }
 
   /** The members that are spelled like a key, and the sections that are spelled like a start of it. */
@@ -76,8 +83,9 @@ export class Surroundings extends OutlineIndex {
     return [...sections, ...this.#spelledLike(key)];
   }
 
+  /** A name such as `_` adds nothing to the spelling of its section, but is no rival of it. */
   otherSpellingsOf(key: string): string[] {
-    return this.#spelledLike(key).filter(other => other !== key);
+    return this.#spelledLike(key).filter(other => !`${key}/`.startsWith(`${other}/`));
   }
 
   /** A listed name such as `example.com/size`, if readers would take the key `example.com/mode` for a section. */

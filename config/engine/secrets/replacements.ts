@@ -1,6 +1,6 @@
 /* A secret is replaced only by a secret. These rules count secrets and ignore their positions, since list items move. */
 
-import { closestMatch } from '../../../src/text/suggestions.ts';
+import { editDistance } from '../../../src/text/suggestions.ts';
 import { isCiphertext, type ValuePart } from '../../document/encrypted.ts';
 import { OutlineIndex } from '../../document/outline-index.ts';
 import { isSensitive, KEPT_VALUE } from '../../document/sensitive.ts';
@@ -126,9 +126,18 @@ function mayReappearAs(secret: ValuePart, key: string, leaf: ValuePart): boolean
     string,
     string,
   ];
+  if (!isSimilar(secret.key.slice(old.length), leaf.key.slice(next.length))) return false;
   // A pattern such as `db/*` covers a host too, which is no reason to suspect each new `host` elsewhere.
-  if (old !== next && !looksSecret({ key: secret.key, text: 'text' })) return false;
-  return closestMatch(secret.key.slice(old.length), [leaf.key.slice(next.length)]) !== undefined;
+  return old === next || looksSecret({ key: secret.key, text: 'text' });
+}
+
+/** At most two edits count, since `DATABASE_PASSWORD` and `DATABASE_PORT` share most of their letters too. */
+function isSimilar(name: string, other: string): boolean {
+  const maxEdits = name.length < 6 ? 1 : 2;
+  return (
+    Math.abs(name.length - other.length) <= maxEdits &&
+    editDistance(name.toLowerCase(), other.toLowerCase()) <= maxEdits
+  );
 }
 
 export function realSecretsOf(policies: readonly PlanPolicy[], key: string, value: string): ValuePart[] {

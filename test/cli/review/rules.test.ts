@@ -197,6 +197,14 @@ slow.describe(
         await client.setPolicy('/a/', { sensitive: ['*password'] });
         await passes('move', '/a/host', '/a/Host');
         await passes('move', '/a/smtpPassword', '/a/mailPassword');
+        await passes(...importing('{Host: a, relayPassword: x}'), '--prune', '--yes');
+        await client.set('/b/relayPassword', 'y');
+        await passes('move', '/b/', '/a/', '--overwrite');
+      });
+
+      it('takes a member whose name has only separators for no spelling of its section', async () => {
+        await passes(...importing('servers: {www: a}'));
+        await passes('set', '/a/servers/_', 'b');
       });
 
       describe('with a secret', () => {
@@ -212,6 +220,8 @@ slow.describe(
         it('refuses plain text under a similar name, or in the place of its section', async () => {
           const rename = [{ op: 'remove', key: '/a/db/password' }, set('db/pasword', 'new')];
           await refuses('gain plain text in "/a/db/pasword"', 'txn', json({ then: rename }));
+          const replacement = [{ op: 'remove', prefix: '/a/db/' }, set('db/pasword', 'new')];
+          await refuses('gain plain text in "/a/db/pasword"', 'txn', json({ then: replacement }));
           for (const text of ['db: {host: pg, pasword: new}', 'db: pg/new']) {
             await refuses('would lose the secret "/a/db/password"', ...editing(text));
             cluster.write('a.yaml', text);
@@ -222,6 +232,8 @@ slow.describe(
 
         it('takes other plain text beside a secret that goes', async () => {
           await passes(...editing('db: {host: pg, auth: iam}'));
+          await passes('set', '/a/database_server_password', 'hunter2');
+          await passes(...editing('{db: {host: pg, auth: iam}, database_server_port: 5}'));
         });
       });
     });
