@@ -6,9 +6,10 @@ import { findBrokenChain, type LayerTexts, type Texts } from '../../config/engin
 import type { Finding } from '../../config/engine/findings.ts';
 import type { Version } from '../../config/engine/plan.ts';
 import type { ClientContext } from '../context/context.ts';
-import { localError } from '../errors.ts';
+import { hasCode, localError } from '../errors.ts';
+import { Exclusion } from '../keys/exclusion.ts';
 import { baseOf, type KeySelection } from '../keys/key-selection.ts';
-import { readPastState, readState } from '../keys/key-state.ts';
+import { type KeyState, readPastState, readState } from '../keys/key-state.ts';
 import type { CallOptions } from '../options.ts';
 import { baseKeysIn, ignoreUnreadable, readChains } from './bases.ts';
 
@@ -22,6 +23,8 @@ export type Writes = ReadonlyMap<string, string | null>;
 export class Snapshot {
   /** The keys with a lease that the reads so far have left out. */
   readonly leased = new Map<string, string>();
+  /** If it is set, a key whose earlier version has been compacted is added to it, and counts as unchanged. */
+  lost: Set<string> | undefined;
   /** The revision of the first read. */
   rev: number | undefined;
   readonly #context: ClientContext;
@@ -49,13 +52,28 @@ export class Snapshot {
       options,
       when === undefined ? this.rev : undefined,
     );
-    const { rev, entries } =
-      when === undefined ? present : await readPastState(context, present, when, options);
+    const { rev, entries } = when === undefined ? present : await this.#readPast(present, when);
     this.rev ??= rev;
     const texts = new Map<string, string>();
     for (const { key, value, lease } of entries.values())
       (lease === undefined ? texts : this.leased).set(key, value ?? '');
     return texts;
+  }
+
+  async #readPast(present: KeyState, when: number | Date): Promise<KeyState> {
+    const read = (exclusion?: Exclusion) =>
+      readPastState(this.#context, present, when, this.#options, exclusion);
+    try {
+      return await read();
+    } catch (error) {
+      const patterns = hasCode(error, 'COMPACTED') ? error.failure.exclude : undefined;
+      if (this.lost === undefined || !Array.isArray(patterns)) throw error;
+      const exclusion = new Exclusion(patterns);
+      const past = await read(exclusion);
+      for (const pattern of patterns) this.lost.add(present.base + pattern);
+      const unchanged = [...present.entries].filter(([path]) => exclusion.covers(path));
+      return { ...past, entries: new Map([...unchanged, ...past.entries]) };
+    }
   }
 }
 

@@ -83,7 +83,9 @@ export class RollbackReview {
     this.#policies = policies;
     this.#options = options;
     this.#now = this.#notingUnreadable(new Snapshot(context, options));
-    this.#past = this.#notingUnreadable(new Snapshot(context, options, rollback.when));
+    const past = new Snapshot(context, options, rollback.when);
+    past.lost = this.#unreadable;
+    this.#past = this.#notingUnreadable(past);
     this.#result = afterChange(this.#now, rollback.writes);
   }
 
@@ -98,6 +100,7 @@ export class RollbackReview {
     const keys = mismatches.flatMap(({ layer, paths }) => paths.map(path => layer + path));
     return [
       { code: 'rollback-incomplete', keys },
+      { code: 'rollback-keeps-base', keys: await this.#findNewlyInherited() },
       { code: 'rollback-unchecked', keys: [...this.#unreadable] },
     ];
   }
@@ -120,6 +123,22 @@ export class RollbackReview {
       (part !== requested || requested.writes.size > 0) &&
       !parts.some(other => other !== part && covers(other, part));
     return this.#inSafeOrder(parts.filter(isNeeded).reverse());
+  }
+
+  /** No rollback removes a base key. So a layer that has got its first base since keeps the values of that base. */
+  async #findNewlyInherited(): Promise<string[]> {
+    const keys: string[] = [];
+    for (const layer of await this.#layersAffectedBy([this.#rollback])) {
+      const stack = (await readStack(layer, this.#complete).catch(ignoreUnreadable)) ?? [];
+      const past = await Promise.all(stack.map(({ prefix }) => this.#past(prefix).catch(ignoreUnreadable)));
+      const lowest = stack.findLastIndex(
+        ({ prefix }, index) => past[index]?.size && !past[index].has(baseKeyOf(prefix)),
+      );
+      if (lowest <= 0) continue;
+      const gained = diffMembers(membersOf(stack.slice(lowest)), membersOf(stack));
+      keys.push(...gained.map(({ path }) => layer + path).filter(key => selects(this.#rollback, key)));
+    }
+    return keys;
   }
 
   #notingUnreadable({ read }: Snapshot): LayerSource {
@@ -167,11 +186,6 @@ export class RollbackReview {
   }
 
   async #findMismatches(parts: readonly RollbackPart[]): Promise<Mismatch[]> {
-    const isSelectedByPart = (key: string) =>
-      parts.some(
-        ({ keys, exclude }) =>
-          isSelected(keys, key) && !new Exclusion(exclude).covers(key.slice(baseOf(keys).length)),
-      );
     const layers = await this.#layersAffectedBy(parts);
     const mismatches: Mismatch[] = [];
     for (const { layer, before: result, after: complete } of await readChangedEnvironments(
@@ -185,7 +199,7 @@ export class RollbackReview {
       const changed = new Set(diffMembers(membersOf(present), members).map(({ path }) => path));
       const paths = diffMembers(members, membersOf(complete))
         .map(({ path }) => path)
-        .filter(path => changed.has(path) || isSelectedByPart(layer + path));
+        .filter(path => changed.has(path) || parts.some(part => selects(part, layer + path)));
       const prefixes = new Set([...complete, ...result].map(({ prefix }) => prefix).reverse());
       if (paths.length > 0) mismatches.push({ layer, paths, prefixes });
     }
@@ -246,6 +260,10 @@ export class RollbackReview {
       changes.get(part)?.some(({ path, before }) => before === undefined && removed.has(path)) === true;
     return parts.toSorted((a, b) => Number(restoresMoved(b)) - Number(restoresMoved(a)));
   }
+}
+
+function selects({ keys, exclude }: RollbackPart, key: string): boolean {
+  return isSelected(keys, key) && !new Exclusion(exclude).covers(key.slice(baseOf(keys).length));
 }
 
 function membersOf(stack: readonly LayerTexts[]): FlatMembers {

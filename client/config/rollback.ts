@@ -66,7 +66,8 @@ export async function planRollback(
   if (isAlone || only?.isAlone) return planned;
   const strays = await review.findStrayMembers();
   const incomplete = strays.filter(({ code, keys }) => code === 'rollback-incomplete' && keys.length > 0);
-  if (incomplete.length === 0) return { ...planned, findings: [...planned.findings, ...judge(strays)] };
+  const warnings = judge(strays.filter(finding => !incomplete.includes(finding)));
+  if (incomplete.length === 0) return { ...planned, findings: [...planned.findings, ...warnings] };
 
   const parts = await review.completeParts();
   // Each of several steps is incomplete on its own.
@@ -74,8 +75,13 @@ export async function planRollback(
   const together = parts.length > 1 ? await findRollbackOfParent(context, parts, when, settings) : undefined;
   const { exclude = [], includeEncrypted = false } = settings;
   const alone = { keys: scope.keys, exclude, includesEncrypted: includeEncrypted, isAlone: true };
+  // The secret may belong with the values of the other layers, as a password does with its host.
+  const secrets = planned.plan.encrypted?.map(path => scope.base + path) ?? [];
   throw new IncompleteRollback(
-    describeFindings(incomplete, 'cli').join(),
+    describeFindings(
+      [...incomplete, ...judge([{ code: 'rollback-keeps-secret', keys: secrets }])],
+      'cli',
+    ).join('; '),
     incomplete[0]?.keys[0],
     together === undefined ? [steps] : [[together], steps],
     planned.plan.differences.length === 0 ? undefined : { ...alone, plan: planned.plan },

@@ -123,7 +123,7 @@ async function readAlone({ read }: Snapshot, keys: KeySelection): Promise<LayerT
 
 async function readSoundStack({ read }: Snapshot, layer: string, name: string): Promise<LayerTexts[]> {
   const stack = await readStack(layer, prefix =>
-    read(prefix).catch(explainingDeniedBase(prefix, layer, name)),
+    read(prefix).catch(explainingUnreadBase(prefix, layer, name)),
   );
   const broken = findBrokenChain(stack);
   if (broken === undefined) return stack;
@@ -132,8 +132,12 @@ async function readSoundStack({ read }: Snapshot, layer: string, name: string): 
 }
 
 /** Handles the failure to read `prefix`, which is `layer` or one of its bases, for a question about `name`. */
-export function explainingDeniedBase(prefix: string, layer: string, name: string): (error: unknown) => never {
+export function explainingUnreadBase(prefix: string, layer: string, name: string): (error: unknown) => never {
   return error => {
+    if (prefix !== layer && hasCode(error, 'COMPACTED'))
+      throw localError('COMPACTED', `${error.message}; name a later point, or ${adviseOnly(name)}`, {
+        op: 'range',
+      });
     if (prefix === layer || !hasCode(error, 'DENIED')) throw error;
     const problem = `the base ${excerpt(prefix)} of ${excerpt(layer)} is denied: ${error.message}`;
     throw localError('DENIED', `${problem}; let this user read it, or ${adviseOnly(name)}`, { op: 'range' });

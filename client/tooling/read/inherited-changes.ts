@@ -16,7 +16,7 @@ import { baseOf, isSelected, type KeySelection } from '../../keys/key-selection.
 import { readState } from '../../keys/key-state.ts';
 import type { ChangesOptions } from '../../options.ts';
 import type { ChangesReply, HistoryEvent } from '../../results.ts';
-import { explainingDeniedBase } from './environment.ts';
+import { explainingUnreadBase } from './environment.ts';
 
 export interface InheritedChanges {
   /** Oldest first. They include each change of a base key that the selection itself lacks. */
@@ -80,7 +80,7 @@ async function readChainHistory(
   const prefixes = new Set([layer]);
   for (const prefix of prefixes) {
     const { rev, entries } = await readState(context, { keys: prefix, base: prefix }, options).catch(
-      explainingDeniedBase(prefix, layer, name),
+      explainingUnreadBase(prefix, layer, name),
     );
     for (const { key, value } of entries.values()) history.texts.set(key, value ?? '');
     const baseTexts = [history.texts.get(baseKeyOf(prefix))];

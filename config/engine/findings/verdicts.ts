@@ -54,6 +54,8 @@ export const VERDICTS: Readonly<Record<(PlanFinding | ReadFinding)['code'], Verd
 
   // No command leaves an environment half changed.
   'rollback-incomplete': 'refuse',
+  'rollback-keeps-base': 'refuse',
+  'rollback-keeps-secret': 'note',
   'rollback-unchecked': 'warn',
   'other-base': 'refuse',
   'breaks-schema': 'confirm',

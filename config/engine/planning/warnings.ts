@@ -39,6 +39,10 @@ type Facts =
   | { readonly code: 'pattern-unmatched' }
   /** After a rollback, the members `keys` would not be what they were, since other layers have changed too. */
   | { readonly code: 'rollback-incomplete' }
+  /** A layer inherits these members from a base that it did not have at the revision of a rollback. */
+  | { readonly code: 'rollback-keeps-base' }
+  /** The rollbacks that are offered in place of an incomplete one leave these secrets as they are. */
+  | { readonly code: 'rollback-keeps-secret' }
   /** A rollback could not read the layers `keys`, or their past. */
   | { readonly code: 'rollback-unchecked' }
   /** `keys` is the source of a promotion, which inherits from `base`. The target does not. */
@@ -132,6 +136,10 @@ export const PLAN_DESCRIBERS: Describers<PlanFinding> = {
   'pattern-unmatched': ({ keys }) => `no stored key matches ${listKeys(keys)} yet`,
   'rollback-incomplete': ({ keys }) =>
     `other layers have changed too, so applications would not get the earlier value of ${listKeys(keys)}`,
+  'rollback-keeps-base': ({ keys }) =>
+    `the layer had no base then, and a rollback removes none, so applications would keep the inherited ${listKeys(keys)}; apply the earlier manifest, or write only: before the prefix to restore just the stored keys`,
+  'rollback-keeps-secret': ({ keys }) =>
+    `the secret in ${listKeys(keys)} has changed too, and goes back only with --include-encrypted`,
   'rollback-unchecked': ({ keys }) =>
     `the earlier values of ${listKeys(keys)} cannot be read, so inherited values were not checked, and may still be the new ones`,
   'other-base': ({ keys: [source = ''], base, target }) =>

@@ -252,13 +252,26 @@ layers:
       await passes('/shop/prod/', `--rev=${rev}`);
     });
 
-    slow.it('passes if the base has only got its first base key', async () => {
+    slow.it('stops at the first base of a layer, if it selects what the layer inherits since', async () => {
       const { rev } = await client.txn({
         then: ['a', 'b'].map(name => ({ op: 'set', key: `/${name}/${name}`, value: '1' })),
       });
       await client.set(baseKeyOf('/b/'), formatBase('/b/', '/a/'));
       await client.set('/b/b', '2');
-      await passes('/b/', `--rev=${rev}`);
+      const { status, err } = await cluster.run('rollback', '/b/', `--rev=${rev}`, '--yes');
+      expect(err).to.include('would keep the inherited "/b/a"').and.include('only:');
+      expect(status).to.equal(2);
+      for (const name of ['/a/', '/b/b', 'only:/b/']) await passes(name, `--rev=${rev}`);
+    });
+
+    slow.it('names a secret of the layer that the offered commands leave alone', async () => {
+      repository.replace('raftline.yaml', 'prod.yaml', `prod.yaml, recipients: [${repository.recipient}]`);
+      const rev = await deploy('port: 1', `password: ${await repository.token('old')}`);
+      await deploy('port: 2', `password: ${await repository.token('new')}`);
+      const { err } = await cluster.run('rollback', '/shop/prod/', `--rev=${rev}`);
+      expect(err).to.include(
+        '"/shop/prod/password" has changed too, and goes back only with --include-encrypted',
+      );
     });
 
     slow.it('passes for a single key and for a base', async () => {
@@ -274,6 +287,31 @@ layers:
       const { status, err } = await cluster.run('rollback', '/shop/prod/', `--rev=${rev}`);
       expect(err).to.include('"/shop/common/" cannot be read, so inherited values were not checked');
       expect(status).to.equal(0);
+    });
+  }),
+);
+
+slow.describe(
+  'the rollback of a layer whose base has a busy key',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+
+    it('checks the other keys of that base, and names the busy one', async () => {
+      const client = cluster.client();
+      for (const prefix of ['/common/', '/prod/']) await client.setPolicy(prefix, { keepVersions: 2 });
+      await client.set(baseKeyOf('/prod/'), formatBase('/prod/', '/common/'));
+      await client.set('/common/busy', '0');
+      const { rev } = await client.set('/common/port', '80');
+      await client.set('/common/port', '81');
+      for (let count = 1; count <= 5; count += 1) await client.set('/common/busy', String(count));
+      await client.request('compact', { rev: (await client.set('/other', '')).rev });
+      const { status, err } = await cluster.run('rollback', '/prod/port', `--rev=${rev}`);
+      expect(err).to.include('raftline rollback /common/port');
+      expect(status).to.equal(2);
+      await client.set('/common/port', '80');
+      const rest = await cluster.run('rollback', '/prod/', `--rev=${rev}`);
+      expect(rest.err).to.include('the earlier values of "/common/busy" cannot be read');
+      expect((await cluster.run('show', '/prod/port', `--rev=${rev}`)).err).to.include('"only:/prod/port"');
     });
   }),
 );
