@@ -85,10 +85,13 @@ export async function restore({ backup, data, id, nodes, aboveRev }: RestoreOpti
 
 function assertNoData(path: string, target: DataDirectory, staging: DataDirectory): void {
   if (!existsSync(path)) return;
-  const subdirectories = subdirectoriesOf(target);
-  const allowedPaths = hasUnusedRestore(target, staging)
-    ? [target.node, target.vote, `${target.vote}.tmp`, ...subdirectories]
-    : subdirectories.filter(subdirectory => contentOf(subdirectory).length === 0);
+  const isRepeated = hasUnusedRestore(target, staging);
+  // A subdirectory may be a link to a disk with other files, which the cleanup must not remove.
+  const isLeftOver = (file: string) => isRepeated && RESTORED_FILE.test(basename(file));
+  const allowedPaths = [
+    ...(isRepeated ? [target.node, target.vote, `${target.vote}.tmp`] : []),
+    ...subdirectoriesOf(target).filter(subdirectory => contentOf(subdirectory).every(isLeftOver)),
+  ];
   const allowedNames = [...IGNORED_NAMES, ...allowedPaths.map(allowed => basename(allowed))];
   if (readdirSync(path).every(name => allowedNames.includes(name))) return;
   throw new DataDirectoryError('unusable', `${path} is not empty: keep it, and choose a new directory`, path);
@@ -131,6 +134,9 @@ function contentOf(subdirectory: string): string[] {
     .filter(name => name !== LOST_AND_FOUND)
     .map(name => join(subdirectory, name));
 }
+
+/** The names of a segment and of a snapshot, also while they are being written. */
+const RESTORED_FILE = /^\d+(?:-\d+)?\.ndjson(?:\.tmp)?$/;
 
 /** ext4 has this directory in the root of each file system. */
 const LOST_AND_FOUND = 'lost+found';

@@ -214,6 +214,15 @@ describe(
           expect(readdirSync(join(data, name))).to.include('kept');
         });
 
+      slow.it('a repeated restore refuses the files that it has not written', async () => {
+        const data = prepare();
+        await restoreInto(data);
+        mkdirSync(join(data, 'restoring'));
+        writeFileSync(join(data, 'snapshots', 'notes.txt'), '');
+        expect((await restoreInto(data)).err).to.include('is not empty');
+        expect(readdirSync(join(data, 'snapshots'))).to.include('notes.txt');
+      });
+
       slow.it("as root, restore gives the files behind a link to the directory's owner", async function () {
         if (process.getuid?.() !== 0) skip(this, 'needs root');
         const data = prepare();
