@@ -43,9 +43,12 @@ function kindOfPlain(node: ConfigNode | undefined): FileFault['code'] {
   return node instanceof Literal ? 'number' : 'composite';
 }
 
-/** A token of such a text would pass every check, and replace the real secret. The manual's examples have `TOKEN`. */
+/** The word in the manual's examples, a variable of the shell, or the mask of another tool. */
+const PLACEHOLDER = /^(?:TOKEN|\$[A-Z_][A-Z\d_]*|\*{3,})$/;
+
+/** A token of such a text would pass every check, and replace the real secret. */
 export function isPlaceholder(text: string): boolean {
-  return isStandIn(text) || isGarbled(text) || text === 'TOKEN';
+  return isStandIn(text) || isGarbled(text) || PLACEHOLDER.test(text.trim());
 }
 
 export function describeFault({ prefix, recipients, encrypt }: Layer, { key, code }: FileFault): string {

@@ -64,6 +64,7 @@ describe(
 
     slow.it('leaves and names what only stands for a secret', async () => {
       const standIns = ['', '""', `\${PASSWORD:x}`, '"{{ .Values.pw }}"', '(sensitive, not shown)', 'TOKEN'];
+      standIns.push('$PASSWORD', '$S3_SECRET', '"********"');
       const lines = standIns.map((text, index) => `${index}-password: ${text}\n`).join('');
       repo.write({ 'prod.yaml': `${lines}password: hunter2\n` });
       const { status, err } = await encryptAll();
