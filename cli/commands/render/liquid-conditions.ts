@@ -107,7 +107,7 @@ class Unordered extends Drop {
 
 /** A blank is no such text, since it stands for a missing value. */
 function isWord(value: unknown): boolean {
-  return typeof value === 'string' && Number.isNaN(Number(value));
+  return typeof value === 'string' && value.trim() !== '' && !isNumeric(value);
 }
 
 function ordering(operator: string) {

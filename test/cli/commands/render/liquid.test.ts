@@ -77,6 +77,7 @@ describe('a condition in a template', () => {
       '{% if not "256m" < 100 or false %}{% endif %}',
       '{% assign isLarge = "256m" > 100 %}{{ isLarge | json }}',
       '{{ "256m" > 100 }}',
+      '{{ "0x10" > "5" }}',
       '{{ "256m" | split: "," | where_exp: "heap", "heap > 100" | size }}',
     ])
       expect(() => render(template), template).to.throw(/cannot order a number.*line:1/);
