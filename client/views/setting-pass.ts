@@ -107,7 +107,7 @@ export class Pass {
   /** An invalid key has its last valid value. Undefined if it has had none. */
   #parse(stored: StoredValue, path: string, defaultValue: unknown): unknown {
     const { layer, key, text } = stored;
-    if (text === undefined && !stored.node.isBlank) {
+    if (isWrittenNull(stored, defaultValue)) {
       this.#nulls.set(key, { layer: layer.index, path });
       // Undefined would let the earlier layers apply.
       return defaultValue ?? null;
@@ -161,6 +161,17 @@ export class Pass {
     if (secrets.length > 0) this.encryptedKeys.add(key);
     return { value, layer: layer?.index ?? -1, key, sources, secrets };
   }
+}
+
+/** A file's null has no key. `set` writes it as a text, which is a value only for a string, or as a password. */
+function isWrittenNull({ layer, key, text, node }: StoredValue, defaultValue: unknown): boolean {
+  if (text === undefined) return !node.isBlank;
+  return (
+    text === 'null' &&
+    typeof defaultValue !== 'string' &&
+    !(node.isTyped && node.type === 'string') &&
+    !layer.isSecret(key, text)
+  );
 }
 
 function propertiesOf(defaults: unknown): Map<string, unknown> {

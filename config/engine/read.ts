@@ -8,9 +8,11 @@
  *
  * Nothing here decrypts. A member lists the ciphertexts that it holds, so a reader knows which ones it needs.
  */
+
 import { markBareName, needsMark } from '../document/bare-marks.ts';
 import { baseKeyOf, parseBase } from '../document/base.ts';
 import { directoryOutlinedBy, isOutline } from '../document/outline.ts';
+import { parentsOf } from '../document/paths.ts';
 import { type ConfigMap, type ConfigNode, type JsonParser, parsePlainJson } from '../document/tree.ts';
 import { findHiders, type Hider } from './reading/hidden-keys.ts';
 import {
@@ -99,8 +101,14 @@ export class Reading {
    * it, lowest first, so that the reader can fall back to an earlier result.
    */
   versionsOf<Value>(name: string, interpreter: Interpreter<Value>): Member<Value>[] {
-    const place = this.#root.member(name);
-    return place.eachLayer.flatMap((own, index) => {
+    // A name may be a path, and a null above it erases what the layers up to that one have there.
+    const isNull = ({ value }: Place) =>
+      value !== undefined && value.text === undefined && !value.node.isBlank;
+    const erasers = parentsOf(name).map(parent => this.#root.member(parent).eachLayer.findLastIndex(isNull));
+    const first = Math.max(-1, ...erasers) + 1;
+    const place = this.#root.member(name).from(first);
+    return place.eachLayer.flatMap((own, offset) => {
+      const index = first + offset;
       if (!mayContribute(own, interpreter)) return [];
       const member = merge(place.upTo(index), interpreter);
       return member !== undefined && lastLayerOf(member) === index ? member : [];

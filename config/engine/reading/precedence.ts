@@ -81,6 +81,11 @@ export class Place {
     return new Place(this.#sites.filter(({ layer }) => layer.index <= index));
   }
 
+  /** Only the layers from the one with this index. */
+  from(index: number): Place {
+    return index === 0 ? this : new Place(this.#sites.filter(({ layer }) => layer.index >= index));
+  }
+
   /** Each layer on its own, lowest first. */
   get eachLayer(): Place[] {
     return this.#sites.map(site => new Place([site]));

@@ -71,6 +71,21 @@ describe('a written null', () => {
       expect(reader.read(readingOf(...layers))).to.deep.equal(expected);
     });
 
+  it('erases a setting whose name is a path below it', () => {
+    const valueOver = (...layers: Texts[]) =>
+      new SettingReader('db/host', 'default', undefined).read(readingOf(base, nullAt('db'), ...layers));
+    expect({ erased: valueOver(), setAgain: valueOver({ 'db/host': 'top' }) }).to.deep.equal({
+      erased: 'default',
+      setAgain: 'top',
+    });
+  });
+
+  it('counts also as the text that set writes, unless the setting is a string', () => {
+    const settingOf = (defaultValue: unknown) =>
+      new SettingReader('x', defaultValue, undefined).read(readingOf({ x: '2' }, { x: 'null' }));
+    expect({ number: settingOf(1), string: settingOf('a') }).to.deep.equal({ number: 1, string: 'null' });
+  });
+
   it('spares the reader the secret that it erases', () => {
     const ciphertext = '-----BEGIN AGE ENCRYPTED FILE-----\nYWdl\n-----END AGE ENCRYPTED FILE-----\n';
     const countSecrets = (...layers: Texts[]) =>

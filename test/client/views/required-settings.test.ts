@@ -79,7 +79,7 @@ describe(
         [{ 'db/other': '1' }, { host: '', port: 0 }, false],
         [{ db: '{}' }, {}, true],
         [{ 'db/a/b': '1' }, {}, true],
-        [{ db: 'null' }, null, true],
+        [{ db: 'null' }, null, false],
         [{ db: '[]' }, [], true],
       ];
       for (const [index, [stored, db, isPresent]] of cases.entries()) {
