@@ -7,6 +7,7 @@ import type { Message } from '../../src/raft/messages.ts';
 import { DecisionTracer } from './sandbox/decision-tracer.ts';
 import { type InFlightMessage, Scene, type SceneSource, type TimeControl } from './sandbox/scene.ts';
 import { webStage } from './sandbox/stages.ts';
+import { StoryReads } from './story-reads.ts';
 import { sentenceFor } from './story-sentences.ts';
 
 /** The duration of a step, and the fraction of that duration during which messages move. */
@@ -37,7 +38,8 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
   scene: Scene;
   #stepIterator: Iterator<void>;
   #stepCount = 0;
-  /** The index of the current line. */
+  #reads = new StoryReads();
+  /** The index of the current line. In the last step, it is the number of lines. */
   line = 0;
   /** The violation at which the scenario has stopped, if the code has a mistake. */
   failure: string | undefined;
@@ -62,6 +64,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
     this.#stepCount = 0;
     this.line = 0;
     this.failure = undefined;
+    this.#reads = new StoryReads();
     const { make } = webStage(this.#stage);
     const makeCore = make?.('n1');
     if (makeCore === undefined) throw new Error(`there are no scenarios of stage ${this.#stage}`);
@@ -72,6 +75,29 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
 
   get history(): TimeControl {
     return this;
+  }
+
+  /** Whether the last step is shown, which follows the last command. */
+  get hasEnded(): boolean {
+    return this.line === this.lines.length;
+  }
+
+  /** A comment comes before the commands that it explains. The one after the last command describes the last picture. */
+  get comment(): string {
+    const before = this.lines.slice(0, this.line);
+    const end = this.hasEnded
+      ? before.length
+      : before.findLastIndex(({ command }) => command === undefined) + 1;
+    const start = before.slice(0, end).findLastIndex(({ command }) => command !== undefined) + 1;
+    return before
+      .slice(start, end)
+      .map(({ text }) => text)
+      .join(' ');
+  }
+
+  /** A sentence for each read so far, with its answer if it has one. */
+  get reads(): readonly string[] {
+    return this.#reads.sentences;
   }
 
   /** Begins the next step. Returns false at the end of the scenario. */
@@ -141,10 +167,13 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
         }
       }
       scenario.run(line);
+      this.#reads.onCommand(line);
       if (scenario.cluster === undefined) continue;
       this.#updateScene(scene, scenario.cluster);
       yield;
     }
+    this.line = this.lines.length;
+    yield;
   }
 
   /** Starts the animation of outgoing messages. Returns false if there are none. */
@@ -189,6 +218,7 @@ export class ScenarioPlayer implements SceneSource, TimeControl {
         diskLog,
       );
     }
+    for (const answer of this.#reads.answerConfirmedReads(cluster)) scene.addEvent('request', answer);
     scene.cuts = new Set(cluster.cuts);
     scene.inFlight = messagesInFlight(cluster, (from, to, message) =>
       this.#toInFlightMessage(from, to, message),

@@ -24,12 +24,11 @@ export async function loadStory(picture: Picture, name: string): Promise<() => v
   const player = new ScenarioPlayer(story.stage, await response.text());
   // Only this part is redrawn as the scenario plays, so that the list of scenarios stays open.
   const progress = html('div');
-  let shownLine = -1;
-  let shownFailure: string | undefined;
+  let renderedState = '';
   const onRefresh = () => {
-    if (player.line === shownLine && player.failure === shownFailure) return;
-    shownLine = player.line;
-    shownFailure = player.failure;
+    const state = JSON.stringify([player.line, player.failure, player.reads]);
+    if (state === renderedState) return;
+    renderedState = state;
     progress.replaceChildren(...renderProgress(player));
   };
   return () => {
@@ -62,14 +61,17 @@ function renderStoryList(): HTMLSelectElement {
   return select;
 }
 
-/** The current line of a scenario, with its comment and the lines around it. */
+/** The current comment of a scenario, its current line and the lines around it, and its reads. */
 function renderProgress(player: ScenarioPlayer): HTMLElement[] {
-  // A comment in a scenario comes before the commands that it explains.
-  const before = player.lines.slice(0, player.line);
-  const last = before.findLastIndex(({ command }) => command === undefined);
-  const first = before.findLastIndex(({ command }, index) => index < last && command !== undefined) + 1;
-  const comments = before.slice(first, last + 1).map(({ text }) => text);
-  if (player.failure !== undefined) comments.push(player.failure);
+  const { comment, failure = '', hasEnded } = player;
+  const reads = player.reads.map(text => html('li', {}, text));
+  const readList =
+    reads.length === 0 ? [] : [html('ul', { class: 'reads', 'aria-label': 'Reads' }, ...reads)];
+  if (hasEnded)
+    return [
+      html('p', { class: 'seen' }, html('b', { class: 'verdict' }, 'The end.'), ` ${comment}`),
+      ...readList,
+    ];
   const commands = player.lines
     .map((line, index) => ({ ...line, at: index }))
     .filter(({ command }) => command !== undefined);
@@ -77,6 +79,7 @@ function renderProgress(player: ScenarioPlayer): HTMLElement[] {
   const lines = commands
     .slice(Math.max(0, currentIndex - 1), currentIndex + 2)
     .map(({ text, at }) => html('li', { class: at === player.line ? 'it' : undefined }, text));
-  const comment = comments.join(' ') || 'This is a scenario of the tests. It runs the production code.';
-  return [html('p', { class: 'seen' }, comment), html('ol', { class: 'lines' }, ...lines)];
+  const text =
+    `${comment} ${failure}`.trim() || 'This is a scenario of the tests. It runs the production code.';
+  return [html('p', { class: 'seen' }, text), html('ol', { class: 'lines' }, ...lines), ...readList];
 }
