@@ -1,19 +1,14 @@
 import type { ReportRequest } from '../../server/ports/parent-messages.ts';
 import { STAGE_CHOICES, STAGES, type Stage, stageNumberOf } from '../../server/stages/stages.ts';
 import { closestNodeId } from '../../src/text/suggestions.ts';
-import {
-  formatAddress,
-  isNodeId,
-  NODE_ID_RULE,
-  type NodeAddress,
-  parseAddress,
-} from '../../src/wire/address.ts';
+import { formatAddress, type NodeAddress, parseAddress } from '../../src/wire/address.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import type { Status } from '../../src/wire/status.ts';
 import type { LabCluster } from './commands.ts';
 import { ResumeError } from './kept-cluster.ts';
 import { isPortUnavailableError, type Layout, portForNewNode, reserveLayouts } from './layout.ts';
 import { LoadGenerator } from './load.ts';
+import { chooseNewNodeId } from './new-node-id.ts';
 import { fetchReply, type NodeProcess } from './node-process.ts';
 import { poll, until } from './poll.ts';
 import { portBlocks } from './ports.ts';
@@ -313,12 +308,9 @@ export class Cluster implements LabCluster {
   }
 
   /** Adds a node, first as a learner and then as a voter, and resolves when it is a voter. */
-  async add(id = this.#nextId()): Promise<NodeProcess> {
+  async add(requestedId?: string): Promise<NodeProcess> {
     this.#requireStage('add-learner');
-    if (!isNodeId(id)) throw new Error(`${JSON.stringify(id)} is not a node id: use ${NODE_ID_RULE}`);
-    if (this.#nodes.has(id)) throw new Error(`${id} already exists: choose another id, or omit it`);
-    if (this.#removed.has(id))
-      throw new Error(`${id} was removed, and its id cannot be used again: choose another id, or omit it`);
+    const id = chooseNewNodeId(requestedId, this.ids, this.#removed);
     const others = this.#runningNodes;
     if (others.length === 0) throw new Error('no running node can add a member: restart or resume one');
     const node = await this.#createNode(id, others);
@@ -349,11 +341,6 @@ export class Cluster implements LabCluster {
     this.#nodes.delete(id);
     this.#removed.add(id);
     this.#switchboard.unregister(id);
-  }
-
-  #nextId(): string {
-    const numbers = [...this.ids, ...this.#removed].map(id => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
-    return `n${Math.max(...numbers) + 1}`;
   }
 
   #requireStage(op: 'add-learner' | 'remove-node'): void {

@@ -1,5 +1,6 @@
 import { alignColumns } from '../../cli/program/layout.ts';
 import { type Status, tolerableFailures } from '../../src/wire/status.ts';
+import { NUMBERED_NODE_ID } from './new-node-id.ts';
 
 /** How a process exited: with a status, or by a signal. */
 export interface Exit {
@@ -270,10 +271,10 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
     about: 'removes a node from the cluster, and stops it; to remove a key of that name: @n1 remove n3',
     matches: (cluster, args) => {
       const ids = parseIds(args);
-      return ids.length > 0 && ids.every(id => cluster.ids.includes(id));
+      return ids.length > 0 && ids.every(id => cluster.ids.includes(id) || NUMBERED_NODE_ID.test(id));
     },
     run: async (cluster, args) => {
-      const ids = parseIds(args);
+      const ids = parseIds(args).map(id => cluster.node(id).id);
       for (const id of ids) await cluster.remove(id);
       return `${ids.join(', ')} ${ids.length === 1 ? 'is no longer a member' : 'are no longer members'}; members: ${(await fetchMemberIds(cluster)).join(', ')}`;
     },

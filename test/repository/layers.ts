@@ -84,6 +84,7 @@ const NODE_INTERFACE = ['server/ports/', 'server/stages/stages.ts'];
 /** The lab's commands and sentences. They use no processes or sockets, so the page can import them. */
 const LAB_COMMANDS: readonly string[] = [
   'lab/cluster/commands.ts',
+  'lab/cluster/new-node-id.ts',
   'lab/cluster/session.ts',
   'lab/cluster/view-changes.ts',
 ];

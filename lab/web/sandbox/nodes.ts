@@ -1,5 +1,6 @@
 import type { LogView, NodeView } from '../../../server/replica/view.ts';
 import type { Clock } from '../../../src/ports/clock.ts';
+import type { Configuration } from '../../../src/raft/configuration.ts';
 import type { Request } from '../../../src/wire/ops.ts';
 import type { Outcome } from '../../../src/wire/reply.ts';
 
@@ -24,12 +25,19 @@ export interface NodeEnvironment {
   /** The clock of the node's current process. */
   clockOf(id: string): Clock;
   onWatchEvent(id: string, line: string): void;
-  onNodeRemoved(id: string): void;
+}
+
+/** What a membership change needs to know about a leader. */
+export interface LeaderState {
+  readonly id: string;
+  readonly term: number;
+  readonly configuration: Configuration;
+  /** Whether it has committed an entry of its term, and has no other change in progress. */
+  readonly isReadyForChange: boolean;
 }
 
 /** The simulated nodes of one stage. The world provides time, network and processes. */
 export interface Nodes {
-  readonly ids: readonly string[];
   start(id: string): void;
   /** The node loses everything that is not durable. */
   crash(id: string): void;
@@ -43,8 +51,12 @@ export interface Nodes {
   sendRequest(id: string, request: Request, reply: ReplyCallback): void;
   /** Answers a request about the node itself, such as `status`. */
   handleNodeRequest(id: string, request: Request): Outcome;
-  /** From stage 8: adds a node, which becomes a voter. */
-  add?(id: string): void;
-  /** From stage 8: removes a node from the cluster. `onNodeRemoved` is called on completion. */
-  remove?(id: string): void;
+  /** From stage 8: creates a node that belongs to no cluster. */
+  create?(id: string): void;
+  /** From stage 8: the leader of the latest term among the nodes that are up. */
+  findLeader?(): LeaderState | undefined;
+}
+
+export function addressOf(id: string): string {
+  return `${id}:7001`;
 }

@@ -22,13 +22,17 @@ import { failure } from '../../../src/wire/errors.ts';
 import { OPS, type Request } from '../../../src/wire/ops.ts';
 import { failed, type Outcome, outcomeOfError } from '../../../src/wire/reply.ts';
 import { MemoryStorage } from './memory-storage.ts';
-import type { AnyMessage, NodeEnvironment, Nodes, ReplyCallback } from './nodes.ts';
+import {
+  type AnyMessage,
+  addressOf,
+  type LeaderState,
+  type NodeEnvironment,
+  type Nodes,
+  type ReplyCallback,
+} from './nodes.ts';
 
 /** The limits are low, so that compaction is visible in the web UI. */
 const COMPACTION_LIMITS: CompactionLimits = { entries: 30, tail: 8, chunkBytes: 1_000 };
-const MEMBERSHIP_RETRY_MS = 250;
-/** A removed leader stays this long after it has stepped down, so that its TimeoutNow can be seen arriving. */
-const REMOVED_LEADER_EXIT_MS = 200;
 const CLUSTER_ID = 'sandbox';
 
 interface Node {
@@ -55,28 +59,17 @@ export class RaftNodes implements Nodes {
   readonly #world: NodeEnvironment;
   readonly #initialMembers: readonly string[];
   readonly #nodes = new Map<string, Node>();
-  /** Nodes that will become voters, and nodes that will be removed. */
-  readonly #joining = new Set<string>();
-  readonly #leaving = new Set<string>();
-  /** Removed leaders, which exit after they have transferred leadership. */
-  readonly #retiring = new Set<string>();
-  /** The earliest time of the next attempt at a membership change. */
-  #nextChangeAt = 0;
 
   constructor(ids: readonly string[], stage: RaftStage, world: NodeEnvironment) {
     this.#stage = stage;
     this.#world = world;
     this.#initialMembers = ids;
-    for (const id of ids) this.#addNode(id);
+    for (const id of ids) this.create(id);
   }
 
-  #addNode(id: string): void {
+  create(id: string): void {
     const storage = new MemoryStorage((milliseconds, run) => this.#world.after(id, milliseconds, run));
     this.#nodes.set(id, { storage, process: undefined });
-  }
-
-  get ids(): readonly string[] {
-    return [...this.#nodes.keys()];
   }
 
   #process(id: string): Process {
@@ -122,7 +115,7 @@ export class RaftNodes implements Nodes {
     const soon: Clock['soon'] = run =>
       clock.soon(() => {
         run();
-        this.#onNodeChanged(id);
+        this.#world.onNodeChanged(id);
       });
     // Start at a random phase, so that the nodes do not tick in lockstep.
     const every: Clock['every'] = (milliseconds, run) => {
@@ -237,25 +230,14 @@ export class RaftNodes implements Nodes {
     }
   }
 
-  /** Called after each Ready cycle. */
-  #onNodeChanged(id: string): void {
-    if (!this.#retiring.has(id)) this.#changeMembers(id);
-    else if (this.#process(id).replica.core.state.role !== 'leader')
-      this.#world.after(id, REMOVED_LEADER_EXIT_MS, () => this.#deleteNode(id));
-    this.#world.onNodeChanged(id);
-  }
-
-  // Members.
-
-  add(id: string): void {
-    this.#addNode(id);
-    this.#joining.add(id);
-  }
-
-  remove(id: string): void {
-    this.#joining.delete(id);
-    if (this.#retiring.has(id)) this.#deleteNode(id);
-    else this.#leaving.add(id);
+  findLeader(): LeaderState | undefined {
+    const leaders = [...this.#nodes].flatMap(([id, { process }]): LeaderState[] => {
+      if (process?.replica.core.state.role !== 'leader') return [];
+      const { state, membership } = process.replica.core;
+      const { term, configuration } = state;
+      return [{ id, term, configuration, isReadyForChange: membership.changeBlocker === undefined }];
+    });
+    return leaders.sort((a, b) => b.term - a.term)[0];
   }
 
   #statusQueryFrom(from: string): StatusQuery {
@@ -268,60 +250,6 @@ export class RaftNodes implements Nodes {
       this.#world.after(from, timeout, () => done(failed(failure('NODE_UNREACHABLE', reason, { node: id }))));
     };
   }
-
-  /** Sends the next pending membership change to the leader. */
-  #changeMembers(id: string): void {
-    const { now } = this.#world;
-    if (this.#joining.size + this.#leaving.size === 0 || now < this.#nextChangeAt) return;
-    const { state } = this.#process(id).replica.core;
-    if (state.role !== 'leader') return;
-    const { nodes, voters } = state.configuration;
-    for (const leavingId of this.#leaving) {
-      this.#sendMembershipChange(id, { op: 'remove-node', node: leavingId }, () =>
-        this.#onRemoved(leavingId, id),
-      );
-      return;
-    }
-    for (const joiningId of this.#joining) {
-      if (!Object.hasOwn(nodes, joiningId))
-        this.#sendMembershipChange(id, {
-          op: 'add-learner',
-          node: { id: joiningId, address: addressOf(joiningId) },
-        });
-      else
-        this.#sendMembershipChange(id, { op: 'change-membership', members: [...voters, joiningId] }, () =>
-          this.#joining.delete(joiningId),
-        );
-      return;
-    }
-  }
-
-  /** A change that fails is retried later. */
-  #sendMembershipChange(leader: string, request: Request, done: () => void = () => {}): void {
-    this.#nextChangeAt = this.#world.now + timeoutOf(request);
-    this.sendRequest(leader, request, outcome => {
-      this.#nextChangeAt = this.#world.now + (outcome?.ok === true ? 0 : MEMBERSHIP_RETRY_MS);
-      if (outcome?.ok === true) done();
-    });
-  }
-
-  /** A leader that has removed itself may step down before or after it replies. */
-  #onRemoved(id: string, leader: string): void {
-    if (!this.#leaving.delete(id)) return;
-    if (id === leader) this.#retiring.add(id);
-    else this.#deleteNode(id);
-  }
-
-  #deleteNode(id: string): void {
-    this.#retiring.delete(id);
-    this.crash(id);
-    this.#nodes.delete(id);
-    this.#world.onNodeRemoved(id);
-  }
-}
-
-function addressOf(id: string): string {
-  return `${id}:7001`;
 }
 
 const NO_PASSWORDS = failure(

@@ -1,6 +1,8 @@
 import { OPS } from '../../../src/wire/ops.ts';
 import { type LabCluster, type LabNode, NoReplyError } from '../../cluster/commands.ts';
+import { chooseNewNodeId } from '../../cluster/new-node-id.ts';
 import { Session } from '../../cluster/session.ts';
+import { addressOf } from './nodes.ts';
 import type { Scene, SceneEvent, SceneSource, TimeControl } from './scene.ts';
 import { type ClusterAction, type RecordedAction, TimedCluster, type TimedOptions } from './timed-cluster.ts';
 
@@ -17,13 +19,6 @@ export interface Bookmark {
   readonly events: readonly SceneEvent[];
 }
 
-/** A command that replies when its membership change is complete. */
-interface PendingChange {
-  readonly action: RecordedAction;
-  isComplete(): boolean;
-  resolve(): void;
-}
-
 /**
  * A simulated cluster in this browser, with the lab's commands. A seed and the list of actions determine its history, so it
  * can be rewound, and then replays identically until the user takes a new action.
@@ -38,7 +33,6 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
   /** The recorded actions that lie ahead after a rewind. */
   #futureActions: RecordedAction[] = [];
   #checkpoints: number[] = [];
-  readonly #pendingChanges = new Set<PendingChange>();
   start = 0;
   end = 0;
 
@@ -81,12 +75,6 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     this.#cluster.advance(timeMs);
     if (this.scene.version !== version) this.#recordCheckpoint();
     this.end = Math.max(this.end, this.#cluster.now);
-    for (const change of this.#pendingChanges) {
-      // A rewind may have undone the command.
-      if (!this.#pastActions.includes(change.action) || !change.isComplete()) continue;
-      this.#pendingChanges.delete(change);
-      change.resolve();
-    }
   }
 
   #recordCheckpoint(): void {
@@ -156,7 +144,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
 
   // The interface that the lab's commands use.
 
-  #perform(action: ClusterAction, reply?: (line: string | undefined) => void): RecordedAction {
+  #perform(action: ClusterAction, reply?: (line: string | undefined) => void): void {
     const recorded = { at: this.#cluster.now, action, reply };
     this.#discardFuture();
     // A replay runs everything that is due before each action, so the original run must do the same.
@@ -164,12 +152,12 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     this.#pastActions.push(recorded);
     this.#cluster.perform(action, reply);
     this.#recordCheckpoint();
-    return recorded;
   }
 
-  #changeMembers(change: ClusterAction, isComplete: () => boolean): Promise<void> {
-    const action = this.#perform(change);
-    return new Promise(resolve => this.#pendingChanges.add({ action, isComplete, resolve }));
+  #changeMembers(change: ClusterAction): Promise<void> {
+    return new Promise((resolve, reject) =>
+      this.#perform(change, failure => (failure === undefined ? resolve() : reject(new Error(failure)))),
+    );
   }
 
   get ids(): readonly string[] {
@@ -206,7 +194,7 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
     };
     return {
       id,
-      address: `${id}:7001`,
+      address: addressOf(id),
       pid: undefined,
       exit: undefined,
       state: state(),
@@ -278,26 +266,14 @@ export class Sandbox implements SceneSource, LabCluster, TimeControl {
 
   async add(requestedId?: string): Promise<LabNode> {
     this.#requireMembership();
-    const numbers = this.ids.map(id => Number(/^n(\d+)$/.exec(id)?.[1] ?? 0));
-    const removed = this.#pastActions.map(({ action }) =>
-      action.do === 'remove' ? Number(action.node.slice(1)) : 0,
-    );
-    const id = requestedId ?? `n${Math.max(...numbers, ...removed) + 1}`;
-    if (this.ids.includes(id)) throw new Error(`${id} already exists: choose another id, or omit it`);
-    await this.#changeMembers({ do: 'add', node: id }, () => this.#isVoter(id));
+    const id = chooseNewNodeId(requestedId, this.ids, this.#cluster.removedIds);
+    await this.#changeMembers({ do: 'add', node: id });
     return this.node(id);
   }
 
   async remove(id: string): Promise<void> {
     this.#requireMembership();
-    await this.#changeMembers({ do: 'remove', node: this.node(id).id }, () => !this.ids.includes(id));
-  }
-
-  /** Whether a leader has completed the change that gives a node its vote. */
-  #isVoter(id: string): boolean {
-    return [...this.scene.nodes.values()].some(
-      ({ view }) => view?.role === 'leader' && view.old === undefined && view.voters?.includes(id),
-    );
+    await this.#changeMembers({ do: 'remove', node: this.node(id).id });
   }
 
   #requireMembership(): void {

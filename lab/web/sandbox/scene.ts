@@ -137,6 +137,8 @@ export class Scene {
   noReportsReason: string | undefined;
   /** Labels, by node id, that are displayed instead of the node's role. */
   remarks: ReadonlyMap<string, string> = new Map();
+  /** For each membership change that has no answer yet, a sentence that says why. */
+  waits: readonly string[] = [];
   maxReportLagMs = 0;
   readonly events: SceneEvent[] = [];
   /** Incremented on every visible change, so that unchanged frames are not redrawn. */

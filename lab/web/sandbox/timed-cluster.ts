@@ -9,6 +9,7 @@ import { encodeReply, type Outcome } from '../../../src/wire/reply.ts';
 import { parseRequestLine } from '../../../src/wire/request-line.ts';
 import { truncateText } from '../../../src/wire/text.ts';
 import { DecisionTracer } from './decision-tracer.ts';
+import { MemberChanges } from './member-changes.ts';
 import { NaiveNodes } from './naive-nodes.ts';
 import type { AnyMessage, Nodes } from './nodes.ts';
 import { RaftNodes } from './raft-nodes.ts';
@@ -36,6 +37,7 @@ export type ClusterAction =
 export interface RecordedAction {
   readonly at: number;
   readonly action: ClusterAction;
+  /** Gets the reply line of a request, or the reason why a membership change has failed. */
   readonly reply?: ((line: string | undefined) => void) | undefined;
 }
 
@@ -64,6 +66,8 @@ export class TimedCluster {
   readonly #rng: Rng;
   readonly #nodes: Nodes;
   readonly #slots = new Map<string, NodeSlot>();
+  readonly #removedIds = new Set<string>();
+  readonly #memberChanges = this.#createMemberChanges();
   readonly #cuts = new Set<string>();
   readonly #delays = new Map<string, number>();
   /** The arrival time of the last message of each link. No message overtakes another. */
@@ -100,6 +104,10 @@ export class TimedCluster {
 
   get ids(): readonly string[] {
     return [...this.#slots.keys()];
+  }
+
+  get removedIds(): ReadonlySet<string> {
+    return this.#removedIds;
   }
 
   get cuts(): readonly (readonly [from: string, to: string])[] {
@@ -171,13 +179,23 @@ export class TimedCluster {
         if (!this.#isReplaying)
           this.scene.addEvent('told', `${id} tells ${truncateText(line, 120)}`, { node: id });
       },
-      onNodeRemoved: (id: string) => {
-        this.#slots.get(id)?.loop.end();
-        this.#slots.delete(id);
-        this.scene.removeNode(id);
-        this.scene.addEvent('members', `${id} is no longer a member, and ends`);
-      },
     };
+  }
+
+  #createMemberChanges(): MemberChanges {
+    return new MemberChanges({
+      now: () => this.now,
+      after: (delayMs, run) => this.#timeline.after(delayMs * MS, run),
+      findLeader: () => this.#nodes.findLeader?.(),
+      isResponsive: id => this.processOf(id) === 'running',
+      sendRequest: (id, request, reply) =>
+        this.#after(id, 0, () => this.#nodes.sendRequest(id, request, reply)),
+      deleteNode: id => this.#deleteNode(id),
+      showWaits: waits => {
+        this.scene.waits = waits;
+      },
+      announce: text => this.scene.addEvent('members', text),
+    });
   }
 
   #updateScene(id: string): void {
@@ -234,6 +252,18 @@ export class TimedCluster {
     }
   }
 
+  #deleteNode(id: string): void {
+    this.#stopNode(id, 'stopped');
+    this.#slots.delete(id);
+    this.#removedIds.add(id);
+    for (const link of this.#cuts) if (link.split(' ').includes(id)) this.#cuts.delete(link);
+    this.#delays.delete(id);
+    this.scene.cuts = new Set(this.#cuts);
+    this.scene.delays = new Map(this.#delays);
+    this.scene.removeNode(id);
+    this.scene.addEvent('members', `${id} is no longer a member, and ends`);
+  }
+
   // The network.
 
   #isCut(from: string, to: string): boolean {
@@ -278,7 +308,7 @@ export class TimedCluster {
 
   // User actions.
 
-  /** Executes an action now. For a request, calls back with the reply line. */
+  /** Executes an action now. A request or a membership change calls back when it ends. */
   perform(action: ClusterAction, reply: (line: string | undefined) => void = () => {}): void {
     switch (action.do) {
       case 'kill':
@@ -299,12 +329,13 @@ export class TimedCluster {
       case 'add':
         this.scene.addEvent('members', `${action.node} starts, and the cluster is asked to add it`);
         this.#createProcess(action.node);
-        this.#nodes.add?.(action.node);
+        this.#nodes.create?.(action.node);
         this.#startNode(action.node);
+        this.#memberChanges.add(action.node, reply);
         return;
       case 'remove':
         this.scene.addEvent('members', `the cluster is asked to remove ${action.node}`);
-        this.#nodes.remove?.(action.node);
+        this.#memberChanges.remove(action.node, reply);
         return;
       case 'refuse':
         this.scene.addEvent('members', `refused: ${action.reason}`, { isRefused: true });

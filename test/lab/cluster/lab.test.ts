@@ -187,7 +187,8 @@ describe('raftline lab', () => {
       await program.sendAndWait('add /visits', /"value":"1"/);
       await program.sendAndWait('add /visits -3', /"value":"-2"/);
       await program.sendAndWait('get n2', /"value":"a key"/);
-      await program.sendAndWait('remove n2', /"removed":1/);
+      await program.sendAndWait('remove n2', /n2 was removed from the cluster/);
+      await program.sendAndWait('@n1 remove n2', /"removed":1/);
       await program.sendAndWait('add n9', /n9 at \S+ votes now/);
       const before = program.output.length;
       await status(program, /n9 .*(follower|leader)/);

@@ -198,7 +198,7 @@ describe('the simulated cluster in the browser', () => {
     for (const line of ['remove n5', 'add']) void sandbox.execute(line);
     sandbox.goTo(4_000);
     const texts = sandbox.scene.events.filter(({ kind }) => kind === 'members').map(({ text }) => text);
-    expect(texts.filter(text => !text.includes('needs a majority'))).to.deep.equal([
+    expect(texts.filter(text => !/needs a majority| waits: /.test(text))).to.deep.equal([
       'the cluster is asked to remove n5',
       'n6 starts, and the cluster is asked to add it',
     ]);
