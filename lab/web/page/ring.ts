@@ -1,4 +1,4 @@
-import type { InFlightMessage, Scene, SceneNode } from '../sandbox/scene.ts';
+import { describeRole, type InFlightMessage, type Scene, type SceneNode } from '../sandbox/scene.ts';
 import { elementById, html, setAttributes, setText, svg, termClass } from './dom.ts';
 
 const DRAWING_WIDTH_PX = 520;
@@ -155,7 +155,7 @@ export class Ring {
     this.#nodeElements.set(id, elements);
     const { x, y } = this.#positionOf(id);
     const isLeader = view?.role === 'leader' && !scene.isSingleServer;
-    const role = roleOf(scene, node);
+    const role = describeRole(scene, node);
     const classes = ['node', process, isLeader ? 'leader' : '', termClass(view?.term)];
     if (id === this.#selectedId) classes.push('chosen');
     if (scene.remarks.has(id)) classes.push('wrong');
@@ -370,16 +370,6 @@ function onActivate(element: SVGElement, action: () => void): void {
     event.preventDefault();
     action();
   });
-}
-
-function roleOf({ isSingleServer }: Scene, { id, process, view }: SceneNode): string {
-  if (process !== 'running') return process;
-  if (view === undefined || isSingleServer) return 'runs';
-  if (view.isRemoved) return 'removed';
-  if (view.role === 'pre-candidate') return view.role;
-  const { members, voters = [], old = [] } = view;
-  if (members === undefined || voters.includes(id) || old.includes(id)) return view.role;
-  return members.includes(id) ? 'learner' : 'waits for a cluster';
 }
 
 /** Draws the election timer as a shrinking arc. */

@@ -275,6 +275,18 @@ export function explainUnknownKeys(scene: Scene): string | undefined {
     : 'No node runs, so nobody can read a key.';
 }
 
+/** The caption of a node. */
+export function describeRole({ isSingleServer }: Scene, { id, process, view }: SceneNode): string {
+  if (process !== 'running') return process;
+  if (view === undefined || isSingleServer) return 'runs';
+  const { role, isRemoved, members, voters = [], old = [] } = view;
+  // A leader that removes itself leads although its configuration no longer has it (§6).
+  if (role === 'leader' || members === undefined) return role;
+  if (isRemoved) return 'removed';
+  if (members.length === 0) return 'waits for a cluster';
+  return role === 'follower' && members.includes(id) && ![...voters, ...old].includes(id) ? 'learner' : role;
+}
+
 /** Describes which node leads. Two nodes may both consider themselves leader, but never in the same term. */
 export function describeLeadership({ noReportsReason, stage, leaders, isSingleServer }: Scene): string {
   if (noReportsReason !== undefined) return noReportsReason;

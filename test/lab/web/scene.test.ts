@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { Sandbox } from '../../../lab/web/sandbox/sandbox.ts';
 import {
   describeLeadership,
+  describeRole,
   explainUnknownKeys,
   Scene,
   suggestExperiment,
@@ -265,6 +266,23 @@ describe('the simulated cluster in the browser', () => {
     expect(await sandbox.execute('heal')).to.equal(
       'no link is cut\nn3 is still paused: resume n3 continues it',
     );
+  });
+});
+
+describe('the caption of a node', () => {
+  slow.it('a leader that removes itself is called leader, and only a new node waits for a cluster', () => {
+    const sandbox = new Sandbox({ stage: 8, size: 3, seed: 1 });
+    sandbox.goTo(1_500);
+    const [leader] = sandbox.scene.leaders;
+    for (const line of [`remove ${leader?.id}`, 'add']) void sandbox.execute(line);
+    const captions = new Map(sandbox.ids.map(id => [id, new Set<string>()]));
+    for (let timeMs = 1_500; timeMs < 3_500; timeMs += 10) {
+      sandbox.goTo(timeMs);
+      for (const node of sandbox.scene.nodes.values())
+        captions.get(node.id)?.add(describeRole(sandbox.scene, node));
+    }
+    expect([...(captions.get(leader?.id ?? '') ?? [])]).to.deep.equal(['leader', 'removed']);
+    expect([...(captions.get('n4') ?? [])]).to.deep.equal(['waits for a cluster', 'learner', 'follower']);
   });
 });
 
