@@ -1,4 +1,4 @@
-import { truncateText } from '../../../src/wire/text.ts';
+import { ReplyCard } from '../reply-card.ts';
 import { describeLeadership, type Scene, type SceneEvent, type SceneSource } from '../sandbox/scene.ts';
 import type { Table } from '../tour.ts';
 import { ActionBar, SET_KEY_COMMAND, TimeBar } from './controls.ts';
@@ -15,11 +15,7 @@ const IDLE_FRAME_MS = 150;
 /** Time without input after which fewer frames are drawn, and after which a simulated cluster is paused. */
 const IDLE_AFTER_MS = 20_000;
 const AUTO_PAUSE_AFTER_MS = 180_000;
-/** A reply of up to `SHORT_REPLY_MAX_LINES` lines is hidden after `SHORT_REPLY_VISIBLE_MS`. */
-const SHORT_REPLY_MAX_LINES = 3;
 const SHORT_REPLY_VISIBLE_MS = 6_000;
-/** Characters of a command that are repeated above its reply. */
-const MAX_ECHO_CHARS = 200;
 
 const SAMPLE_VALUES = ['pg', 'mysql', 'oracle', 'sqlite', 'redis', 'kafka'];
 
@@ -39,6 +35,7 @@ interface ShowOptions {
 /** The cluster view, with all panes and controls. It displays one `SceneSource` at a time. */
 export class Picture {
   #source: SceneSource;
+  #replyCard: ReplyCard;
   #onRefresh = () => {};
   readonly #ring: Ring;
   readonly #timeBar: TimeBar;
@@ -58,6 +55,7 @@ export class Picture {
 
   constructor(source: SceneSource) {
     this.#source = source;
+    this.#replyCard = new ReplyCard(source);
     this.#ring = new Ring({
       run: line => void this.run(line),
       choose: id => this.#selectNode(id),
@@ -77,6 +75,7 @@ export class Picture {
     { onRefresh = () => {}, tables, isBeginnerMode = false, isHandsOn = false }: ShowOptions = {},
   ): void {
     this.#source = source;
+    this.#replyCard = new ReplyCard(source);
     this.#onRefresh = onRefresh;
     // The user has just opened this source, so the idle timer restarts.
     this.#lastInputAt = performance.now();
@@ -85,7 +84,7 @@ export class Picture {
     document.body.classList.toggle('hands-on', isHandsOn);
     this.showTables(tables);
     this.#selectNode(undefined);
-    this.#showReply('');
+    this.#drawReply();
     elementById('prompt').hidden = source.execute === undefined;
   }
 
@@ -128,34 +127,29 @@ export class Picture {
   }
 
   async run(line: string): Promise<void> {
-    const source = this.#source;
-    if (source.execute === undefined) return;
+    if (this.#source.execute === undefined) return;
     const command =
       line === SET_KEY_COMMAND
         ? `${SET_KEY_COMMAND} ${SAMPLE_VALUES[this.#nextValueIndex++ % SAMPLE_VALUES.length]}`
         : line;
-    const commandEcho = `› ${truncateText(command, MAX_ECHO_CHARS)}`;
-    const isPlaybackPaused = this.#timeBar.isStopped && this.#source.history !== undefined;
-    this.#showReply(
-      isPlaybackPaused
-        ? `${commandEcho}\nTime stands still. The answer comes when it goes on: space, or → step by step.`
-        : commandEcho,
-    );
-    const text = await source.execute(command);
-    if (source !== this.#source) return;
-    const content = `${commandEcho}\n${text}`;
-    this.#showReply(content);
-    // A short reply disappears automatically. A table stays until it is closed.
-    const hide = () => {
-      if (elementById('answer').textContent === content) this.#showReply('');
-    };
-    if (content.length < SHORT_REPLY_MAX_LINES * 100 && content.split('\n').length <= SHORT_REPLY_MAX_LINES)
-      setTimeout(hide, SHORT_REPLY_VISIBLE_MS);
+    const card = this.#replyCard;
+    const replied = card.run(command);
+    this.#drawReply();
+    const exchange = await replied;
+    this.#drawReply();
+    setTimeout(() => card.expire(exchange), SHORT_REPLY_VISIBLE_MS);
   }
 
-  #showReply(text: string): void {
+  #closeReply(): void {
+    this.#replyCard.close();
+    this.#drawReply();
+  }
+
+  #drawReply(): void {
+    // Beginner mode has no controls that would let time go on.
+    const text = this.#replyCard.textOf({ isStopped: this.#timeBar.isStopped && !this.#isBeginnerMode });
     setText(elementById('answer'), text);
-    elementById('answer-card').hidden = text === '';
+    elementById('answer-card').toggleAttribute('hidden', text === '');
   }
 
   readonly #draw = (now: number): void => {
@@ -178,6 +172,7 @@ export class Picture {
       this.#onRefresh();
     }
     this.#timeBar.draw(scene);
+    this.#drawReply();
     const next = () => requestAnimationFrame(this.#draw);
     if (idleMs < (isMoving ? IDLE_AFTER_MS : STILL_FRAME_MS)) next();
     else setTimeout(next, isMoving ? IDLE_FRAME_MS : STILL_FRAME_MS);
@@ -216,7 +211,7 @@ export class Picture {
       if (line.value.trim() !== '') void this.run(line.value);
       line.value = '';
     });
-    elementById('answer-close').addEventListener('click', () => this.#showReply(''));
+    elementById('answer-close').addEventListener('click', () => this.#closeReply());
     document.addEventListener('keydown', event => this.#onKeyDown(event));
     elementById('help').addEventListener('click', openHelp);
     const recordInput = () => {
@@ -233,7 +228,7 @@ export class Picture {
     const isTyping = (target instanceof HTMLInputElement && !isSlider) || target instanceof HTMLSelectElement;
     if (key === 'Escape') {
       elementById('line').blur();
-      this.#showReply('');
+      this.#closeReply();
       this.#selectNode(undefined);
     }
     if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
