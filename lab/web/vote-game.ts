@@ -7,16 +7,15 @@ const QUORUM = 3;
 const TERM = 2;
 
 /**
- * A game: the player hands out the votes of one term, and tries to make both candidates lead. A vote may be given twice, so that
- * the player sees which node would have to break the rule.
+ * A game: the player hands out the votes of one term, and tries to make both candidates lead. A node's second vote is
+ * marked, so that the player sees which node would have to break the rule, but it does not count.
  */
 export class VoteGame implements SceneSource {
   readonly voters = VOTERS;
   readonly candidates = CANDIDATES;
-  readonly quorum = QUORUM;
   readonly scene = new Scene(6, 50);
   pace = 1;
-  /** A node becomes a candidate by voting for itself (§5.2). */
+  /** A node becomes a candidate by voting for itself (§5.2). The votes are in the order in which they were given. */
   readonly #votes = new Set(CANDIDATES.map(id => `${id} ${id}`));
 
   constructor() {
@@ -42,8 +41,13 @@ export class VoteGame implements SceneSource {
     this.#updateScene();
   }
 
+  /** The candidate that has the first vote of a node, which is the only one that counts. */
+  votedFor(voter: string): string | undefined {
+    return [...this.#votes].find(vote => vote.startsWith(`${voter} `))?.split(' ')[1];
+  }
+
   votesOf(candidate: string): number {
-    return VOTERS.filter(voter => this.has(voter, candidate)).length;
+    return VOTERS.filter(voter => this.votedFor(voter) === candidate).length;
   }
 
   get doubleVoters(): readonly string[] {
@@ -56,7 +60,8 @@ export class VoteGame implements SceneSource {
     const unused = VOTERS.filter(voter => CANDIDATES.every(candidate => !this.has(voter, candidate)));
     if (this.doubleVoters.length > 0) {
       const explanation = `${this.doubleVoters.join(' and ')} would have to vote twice`;
-      return trailingVotes >= QUORUM
+      const wouldWin = (id: string) => VOTERS.filter(voter => this.has(voter, id)).length >= QUORUM;
+      return CANDIDATES.every(wouldWin)
         ? `Both would lead, but ${explanation}. So it cannot be: two leaders need six votes, and there are five.`
         : `${explanation}. Raft forbids it: each node writes its vote of a term to its disk, and keeps to it.`;
     }
@@ -75,12 +80,12 @@ export class VoteGame implements SceneSource {
 
   #updateScene(): void {
     for (const id of VOTERS) this.scene.updateNode(id, 'running', this.#viewOf(id));
-    this.scene.remarks = new Map(this.doubleVoters.map(id => [id, 'votes twice!']));
+    this.scene.remarks = new Map(this.doubleVoters.map(id => [id, 'cannot vote twice']));
   }
 
   #viewOf(id: string): NodeView {
     const role = !this.isCandidate(id) ? 'follower' : this.votesOf(id) >= QUORUM ? 'leader' : 'candidate';
-    const votedFor = CANDIDATES.find(candidate => this.has(id, candidate)) ?? null;
+    const votedFor = this.votedFor(id) ?? null;
     return { role, term: TERM, votedFor, leader: null, rev: 0, size: 0, keys: [] };
   }
 }

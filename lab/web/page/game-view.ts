@@ -25,15 +25,17 @@ export function startVoteGame(picture: Picture): void {
   const draw = () => {
     for (const { voter, candidate, voteButton } of votes) {
       const isGiven = game.has(voter, candidate);
+      const isForbidden = isGiven && game.votedFor(voter) !== candidate;
       setAttributes(voteButton, {
         'aria-pressed': String(isGiven),
-        class: isGiven && game.doubleVoters.includes(voter) ? 'vote wrong' : 'vote',
+        class: isForbidden ? 'vote wrong' : 'vote',
       });
-      setText(voteButton, isGiven ? '✓' : '');
+      setText(voteButton, isForbidden ? '✕' : isGiven ? '✓' : '');
     }
     for (const [index, candidate] of game.candidates.entries()) {
       const tallyCell = tallyCells[index];
-      if (tallyCell !== undefined) setText(tallyCell, `${game.votesOf(candidate)} of ${game.quorum}`);
+      const count = game.votesOf(candidate);
+      if (tallyCell !== undefined) setText(tallyCell, count === 1 ? '1 vote' : `${count} votes`);
     }
     setText(outcome, game.outcome);
   };

@@ -367,7 +367,16 @@ long.describe(`the page in a browser${CHROMIUM === undefined ? ` (${NO_BROWSER})
       for (const voter of ['n3', 'n4']) await grantVote(voter, 'n1');
       for (const voter of ['n5', 'n4']) await grantVote(voter, 'n2');
       await page.locator('.node.wrong[data-node=n4]').waitFor();
-      expect(await leaders(page)).to.deep.equal(['n1', 'n2']);
+      expect(await leaders(page)).to.deep.equal(['n1']);
+      expect(await page.locator('.votes .sum').allTextContents()).to.deep.equal(['3 votes', '2 votes']);
+    });
+
+    it('a story marks its end, and shows the answers to its reads', async () => {
+      await show('read-at-deposed-leader');
+      await page.locator('#guide .lines').waitFor();
+      await page.press('.track', 'End');
+      await page.locator('#guide .seen:has-text("The end. n2 leads term 2")').waitFor();
+      expect(await page.locator('#guide .reads').textContent()).to.include('n1 answers read 3 with "new"');
     });
 
     it('the first tour shows a failed node as unresponsive, not as having an empty log', async () => {

@@ -30,14 +30,15 @@ describe('the voting game', () => {
     expect(game.outcome).to.equal('n1 leads. n2 has 1, and 1 vote is left. Can n2 get three?');
   });
 
-  it('the game highlights the node that would have to vote twice to elect two leaders', () => {
+  it('a second vote is marked as impossible, and counts only when the first is taken back', () => {
     const game = gameWith(['n3', 'n1'], ['n4', 'n1'], ['n5', 'n2'], ['n4', 'n2']);
-    expect(game.scene.leaders.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
+    expect(game.scene.leaders.map(({ id }) => id)).to.deep.equal(['n1']);
+    expect({ n1: game.votesOf('n1'), n2: game.votesOf('n2') }).to.deep.equal({ n1: 3, n2: 2 });
     expect(game.doubleVoters).to.deep.equal(['n4']);
-    expect([...game.scene.remarks.keys()]).to.deep.equal(['n4']);
+    expect([...game.scene.remarks]).to.deep.equal([['n4', 'cannot vote twice']]);
     expect(game.outcome).to.match(/^Both would lead, but n4 would have to vote twice/);
-    game.toggle('n4', 'n2');
+    game.toggle('n4', 'n1');
     expect(game.scene.remarks.size).to.equal(0);
-    expect(game.outcome).to.match(/^n1 leads/);
+    expect(game.outcome).to.match(/^n2 leads/);
   });
 });
