@@ -39,10 +39,16 @@ export function idOf(message: unknown): string | number | undefined {
   return id;
 }
 
-export function validate(message: unknown): Request {
+/** `otherOps` are those that the server of this stage handles before it calls this function. */
+export function validate(message: unknown, stage = 0, otherOps: readonly string[] = []): Request {
   const { id: _, op, ...fields } = message as Fields;
-  if (typeof op !== 'string' || !Object.hasOwn(OPERATIONS, op))
-    rejectRequest('UNKNOWN_OP', `"op" must be one of ${Object.keys(OPERATIONS).join(', ')}`);
+  if (typeof op !== 'string' || !Object.hasOwn(OPERATIONS, op)) {
+    const ops = [...Object.keys(OPERATIONS), ...otherOps].join(', ');
+    rejectRequest(
+      'UNKNOWN_OP',
+      `"op" must be one of ${ops}; for the production node, which has more, run npx raftline lab ${stage}`,
+    );
+  }
   const { kind, required, optional, faultOf } = OPERATIONS[op as Request['op']];
   check(fields, { ...COMMON, ...(kind === 'read' && READ), ...required, ...optional });
   for (const name of Object.keys(required ?? {})) if (!(name in fields)) reject(`${op} requires "${name}"`);

@@ -42,7 +42,7 @@ peers.on('message', (from, message) => replication.step(from, message));
 peers.on('down', peer => replication.onFollowerDown(peer));
 
 listen(port, peers, message => {
-  const request = validate(message);
+  const request = validate(message, flags.stage);
   if (isWrite(request)) return role === 'leader' ? replicate(request) : redirectTo(leader);
   if (isRead(request)) return readLocally(keys, request);
   return execute(keys, request, { status: { ...identityOf(flags), ...status } });

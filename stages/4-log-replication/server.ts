@@ -50,7 +50,7 @@ peers.on('up', peer => {
 });
 
 listen(port, peers, async message => {
-  const request = validate(message);
+  const request = validate(message, flags.stage);
   if (isWrite(request)) return writes.submit(request);
   if (isRead(request)) return readLocally(keys, request);
   return execute(keys, request, { status: { ...identityOf(flags), ...statusOf(raft.state) } });

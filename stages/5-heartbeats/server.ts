@@ -64,7 +64,7 @@ setInterval(() => {
 const isLeaderSilent = () => (raft.heartbeats.ticksSinceLeader ?? 0) >= DEFAULT_TIMING.electionTicks;
 
 listen(port, peers, async message => {
-  const request = validate(message);
+  const request = validate(message, flags.stage);
   if (isWrite(request)) {
     if (isLeaderSilent()) rejectRequest('NO_LEADER', 'the leader is silent; try again when it is back');
     return writes.submit(request);

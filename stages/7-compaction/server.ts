@@ -63,7 +63,7 @@ setInterval(() => {
 }, DEFAULT_TIMING.tick);
 
 listen(port, peers, async message => {
-  const request = validate(message);
+  const request = validate(message, flags.stage);
   if (isWrite(request)) return writes.submit(request);
   if (isRead(request)) {
     if (request.read !== 'stale') await reads.catchUp();

@@ -73,7 +73,7 @@ setInterval(() => {
 
 listen(port, peers, async message => {
   if (isMembershipRequest(message)) return members.change(message);
-  const request = validate(message);
+  const request = validate(message, flags.stage, MEMBERSHIP_OPS);
   if (isWrite(request)) return writes.submit(request);
   if (isRead(request)) {
     if (request.read !== 'stale') await reads.catchUp();

@@ -46,5 +46,6 @@ describe('the small server of stage 7', () => {
     const cluster = await start(1);
     const { error } = await cluster.request('n1', { op: 'change-membership', members: ['n1'] });
     expect(error, 'the error for an unknown operation').to.include({ code: 'UNKNOWN_OP' });
+    expect(error?.message, 'its message').to.include('npx raftline lab 7');
   });
 });

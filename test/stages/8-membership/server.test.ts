@@ -104,6 +104,10 @@ describe('the small server of stage 8', () => {
         definite: true,
       });
     await cluster.succeed({ op: 'change-membership', members: ['n1'] });
+    const { error } = await cluster.request('n1', { op: 'remove-node', node: 'n2' });
+    expect(error?.message, 'the error for an operation of the production node').to.match(
+      /add-learner, change-membership.*npx raftline lab 8/,
+    );
   });
 
   long.it('a node that has lost its majority can neither write nor remove the lost node', async () => {
