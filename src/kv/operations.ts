@@ -90,7 +90,7 @@ const EXAMPLES = [
 ];
 
 function hello({ rev }: KeyReader, _request: object, { status, hello = status }: NodeFields): Outcome {
-  return { ok: true, rev, stage: 0, ops: Object.keys(OPERATIONS), examples: EXAMPLES, ...hello };
+  return { ok: true, rev, stage: 0, examples: EXAMPLES, ops: Object.keys(OPERATIONS), ...hello };
 }
 
 type Operations = typeof OPERATIONS;

@@ -40,12 +40,15 @@ export const STATUS_WITHOUT_LOG: Omit<
 const BASIC_OPS: readonly Request['op'][] = ['set', 'get', 'list', 'remove', 'quit'];
 
 /**
- * The reply to the bare word `help`: an example request and a description for each operation. The text is longer than a
- * screen, so the basic operations come last, where they stay visible.
+ * The reply to the bare word `help`: an example request and a description for each operation. The basic operations come
+ * first. The text is longer than a screen, so its last line names them again.
  */
 export function helpText(stage: number): string {
   const others = opsOfStage(stage).filter(op => !BASIC_OPS.includes(op));
-  return [...others, ...BASIC_OPS].map(op => `${OPS[op].example}\n    ${OPS[op].about}`).join('\n');
+  const entries = [...BASIC_OPS, ...others].map(op => `${OPS[op].example}\n    ${OPS[op].about}`);
+  return [...entries, `Start with ${BASIC_OPS.join(', ')}. For the example and fields of one: help set`].join(
+    '\n',
+  );
 }
 
 /** The reply to `help OP`: its example, its description, and the fields that it has at this stage. */

@@ -228,6 +228,7 @@ export function lines(subject: Subject): void {
       const [pong = '', ...lines] = await client.readUntilClosed();
       expect(pong).to.include('"pong":true');
       const { ops } = JSON.parse(lines.pop() ?? '');
+      expect(lines.pop(), 'the last line of the text').to.include('help set');
       const examples = lines.filter((_, index) => index % 2 === 0).map(line => JSON.parse(line).op);
       expect(examples).to.have.members(Object.keys(ops));
       for (const [index, line] of lines.entries()) if (index % 2 === 1) expect(line).to.match(/^ {4}\w/);

@@ -15,14 +15,20 @@ describe('a first guess at the protocol', () => {
       expect(() => checkRequest(request, 0), 'production').to.throw(accepted);
     });
 
+  it('an operation that only the production node has is refused with the command that runs that node', () => {
+    expect(() => validate({ op: 'txn' })).to.throw('npx raftline lab 0');
+  });
+
   it('the small server answers help set with examples that work', async () => {
     const server = createKvServer().listen(0, '127.0.0.1');
     await once(server, 'listening');
     const client = await LineClient.connect(`127.0.0.1:${(server.address() as AddressInfo).port}`);
     try {
       client.send('help set\r');
-      const { examples } = JSON.parse(await client.readLine());
-      expect(examples[0]).to.include({ op: 'set' });
+      const reply = await client.readLine();
+      const { examples } = JSON.parse(reply);
+      const firstOps = reply.match(/\b(?:set|get|list|remove|ping)\b/g)?.slice(0, 4);
+      expect(firstOps, 'the first operations').to.deep.equal(['set', 'get', 'list', 'remove']);
       for (const example of examples) expect(await client.request(example)).to.include({ ok: true });
     } finally {
       await client.close();

@@ -4,16 +4,6 @@ import { LineClient } from '../../../../tools/shared/line-client.ts';
 import { simulated } from '../../../shared/simulated.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
-const TERMINAL = { rows: 24, columns: 80 };
-
-/** The lines that are still visible after a terminal has printed the text. */
-function lastScreen(text: string): string[] {
-  const lines = text.split('\n');
-  const rowsOf = (shown: string[]) =>
-    shown.reduce((rows, line) => rows + Math.ceil(line.length / TERMINAL.columns), 0);
-  return lines.filter((_, index) => rowsOf(lines.slice(index)) < TERMINAL.rows);
-}
-
 describe(
   'the bare word help',
   simulated(() => {
@@ -32,11 +22,15 @@ describe(
       expect(lines.at(-1)).to.include('no operation "constructor"');
     });
 
-    it('leaves the basic operations on the screen, with examples that work after the quick start', async () => {
+    it('begins with the basic operations, whose examples work after the quick start', async () => {
       const client = cluster.client();
       await client.set('/app/db', 'pg');
-      const visible = lastScreen(helpText(8)).filter(line => line.startsWith('{'));
-      const examples = visible.slice(-5).map(line => JSON.parse(line));
+      const lines = helpText(8).split('\n');
+      const examples = lines
+        .filter(line => line.startsWith('{'))
+        .slice(0, 5)
+        .map(line => JSON.parse(line));
+      expect(lines.at(-1), 'the line that stays on the screen').to.include('set, get, list, remove');
       expect(examples.map(({ op }) => op)).to.deep.equal(['set', 'get', 'list', 'remove', 'quit']);
       for (const { op, ...fields } of examples.slice(0, -1))
         expect(await client.request(op, fields), op).to.have.property('rev');
