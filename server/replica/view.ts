@@ -161,8 +161,10 @@ export function entryView(term: number, command: unknown): EntryView {
 function describeCommand(command: unknown): string {
   if (command === null) return 'no-op';
   if (isConfiguration(command)) {
-    const { voters, old } = command;
-    return `voters ${old === undefined ? '' : `${old.join(',')} and `}${voters.join(',')}`;
+    const { nodes, voters, old } = command;
+    const learners = Object.keys(nodes).filter(id => !voters.includes(id) && !old?.includes(id));
+    const text = `voters ${old === undefined ? '' : `${old.join(',')} and `}${voters.join(',')}`;
+    return learners.length === 0 ? text : `${text}, learners ${learners.join(',')}`;
   }
   if (typeof command !== 'object') return truncateText(String(command), MAX_VIEW_CHARACTERS);
   const { op, key, prefix, value } = command as Readonly<Record<string, unknown>>;

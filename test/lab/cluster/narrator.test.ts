@@ -131,8 +131,8 @@ describe(
       const old = ['n1', 'n2', 'n3'];
       const ENTRIES = [
         { index: 1, term: 1, size: 1, command: null },
-        { index: 2, term: 1, size: 1, command: { op: 'configure', voters, old } },
-        { index: 3, term: 1, size: 1, command: { op: 'configure', voters } },
+        { index: 2, term: 1, size: 1, command: { op: 'configure', nodes: {}, voters, old } },
+        { index: 3, term: 1, size: 1, command: { op: 'configure', nodes: {}, voters } },
         { index: 4, term: 2, size: 1, command: null },
       ];
       const STEPS = [

@@ -64,8 +64,20 @@ describe('the view of a node in the lab', () => {
       set,
       { op: 'remove', prefix: '/p' },
     ];
-    const texts = ['no-op', 'voters n1,n2', 'voters n3 and n1,n2', '7', 'set /a v', 'remove /p'];
+    const texts = ['no-op', 'voters n1,n2, learners n3', 'voters n3 and n1,n2', '7', 'set /a v', 'remove /p'];
     expect(view(stateWith(commands)).log?.entries.map(([, text]) => text)).to.deep.equal(texts);
+  });
+
+  it('the description of a configuration names its learners', () => {
+    const nodes = { n1: 'a:1', n2: 'a:2', n3: 'a:3', n4: 'a:4' };
+    const commands = [
+      { ...CONFIGURATION, nodes },
+      { ...CONFIGURATION, nodes, old: ['n3'] },
+    ];
+    expect(view(stateWith(commands)).log?.entries.map(([, text]) => text)).to.deep.equal([
+      'voters n1,n2, learners n3,n4',
+      'voters n3 and n1,n2, learners n4',
+    ]);
   });
 
   it('only the entry of a set has its key and value as fields, which are truncated', () => {
