@@ -28,11 +28,11 @@ const RULES: readonly (readonly [rule: string, ...properties: string[]])[] = [
     'State Machine Safety (Figure 3)',
   ],
   ['A node votes for at most one candidate in a term (§5.2).', 'one vote a term'],
+  ['A follower acknowledges only entries that it has in its log, and on its disk (§5.3).', 'durable entries'],
   [
     'A node persists its term, its vote and its entries before it responds (Figure 2). Here, RequestVote waits for them too.',
     'durable answers',
     'durable votes',
-    'durable entries',
     'no vote before its fsync',
     'no reply before its fsync',
   ],

@@ -90,6 +90,13 @@ describe('the report of an exercise', () => {
       .and.not.include('data directory');
   });
 
+  it('a follower that acknowledges entries which it lacks is told a rule about entries, and not about votes', () => {
+    const violation = { ...failure('A', 'n2 acknowledged entry 3'), property: 'durable entries' };
+    expect(describeFailures([violation]).join(' '))
+      .to.include('acknowledges only entries that it has')
+      .and.not.match(/vote|persists/i);
+  });
+
   it('a failure takes one place, however many tests repeat it', () => {
     const failures = [failure('A', 'one'), failure('A', 'two'), failure('B', 'one'), failure('C', 'three')];
     const lines = describeFailures(failures).map(line => line.trim());
