@@ -53,7 +53,7 @@ export const STORE_EXERCISES: readonly Exercise[] = [
   {
     name: '1/retry',
     kind: 'write the rule',
-    title: 'retry only idempotent requests',
+    title: 'repeat only a request that has certainly changed nothing',
     paper: '§8: "if the leader crashes after committing the log entry but before responding to the client"',
     story:
       'A connection fails before a request has its reply. The client may send the request again only if the first attempt certainly changed nothing. Your file is never certain, so it gives up even where a retry is safe.',
