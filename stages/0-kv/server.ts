@@ -21,7 +21,7 @@ import { LIMITS } from '../../src/wire/request-limits.ts';
 import { TELNET_TIMING_MARK } from '../../src/wire/telnet.ts';
 import { PART_OF_REQUEST, UnfinishedRequest } from '../../src/wire/unfinished-request.ts';
 import { idOf, validate } from './request.ts';
-import { stop, stopWithoutPort } from './stop.ts';
+import { stop, stopForHelp, stopWithoutPort } from './stop.ts';
 
 /** `id` repeats that of the request. It is null if the line was too malformed to tell. */
 type Reply = Outcome & { readonly id: string | number | null | undefined };
@@ -122,9 +122,10 @@ export function execute(keys: Keyspace, request: Request, node: NodeFields = {})
 }
 
 if (import.meta.main) {
+  const usage = 'usage: server.ts [PORT]';
+  stopForHelp(usage);
   const port = process.argv[2] ?? '7001';
-  if (!/^\d+$/.test(port) || Number(port) > 65_535)
-    stop(`"${port}" is not a port; usage: server.ts [PORT]`, 2);
+  if (!/^\d+$/.test(port) || Number(port) > 65_535) stop(`"${port}" is not a port; ${usage}`, 2);
   // There is no authentication, so the server listens on loopback only.
   const server = createKvServer().listen(Number(port), '127.0.0.1', () => {
     process.stdout.write(`listening on 127.0.0.1:${(server.address() as AddressInfo).port}\n`);

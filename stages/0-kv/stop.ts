@@ -4,6 +4,13 @@ export function stop(message: string, status = 1): never {
   process.exit(status);
 }
 
+/** Ends the process with its usage, if the command line asks for that. */
+export function stopForHelp(usage: string): void {
+  if (!process.argv.includes('--help')) return;
+  process.stdout.write(`${usage}\n`);
+  process.exit(0);
+}
+
 /** Stops a server that cannot open its port. */
 export function stopWithoutPort(address: string, error: NodeJS.ErrnoException): never {
   const isTaken = error.code === 'EADDRINUSE';

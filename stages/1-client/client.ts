@@ -13,7 +13,7 @@ import ndjson from 'ndjson';
 import { failure, RaftlineError } from '../../src/wire/errors.ts';
 import type { Condition } from '../../src/wire/key-ops.ts';
 import { failed, type Outcome, type Success } from '../../src/wire/reply.ts';
-import { stop } from '../0-kv/stop.ts';
+import { stop, stopForHelp } from '../0-kv/stop.ts';
 
 export interface Request {
   readonly op: string;
@@ -153,6 +153,7 @@ function parseRequest(line: string, offset: number): Request {
 }
 
 async function main([port = '', ...lines]: readonly string[]): Promise<void> {
+  stopForHelp(USAGE);
   if (!/^\d+$/.test(port) || Number(port) > 65_535 || lines.length === 0) stop(USAGE, 2);
   const client = new KvClient({ port: Number(port) });
   for (const request of lines.map(parseRequest)) {

@@ -1,11 +1,10 @@
 /** The command line of every server from stage 2 on. These are the flags that `raftline judge` passes. */
 import minimist from 'minimist';
 import { type Address, type NodeAddress, parseAddress, parseNodes } from '../../src/wire/address.ts';
-import { stop } from '../0-kv/stop.ts';
-
-const USAGE = 'server.ts --id n1 --nodes n1=HOST:PORT,n2=… [--listen HOST:PORT] [--data DIR] [--voters n1,…]';
+import { stop, stopForHelp } from '../0-kv/stop.ts';
 
 const FIRST_STAGE_WITH_DATA = 4;
+const FIRST_STAGE_WITH_VOTERS = 8;
 
 export interface Flags {
   /** The stage of this server. It is no flag. */
@@ -23,6 +22,10 @@ export interface Flags {
 
 /** Exits with a message if the command line is invalid. */
 export function readFlags({ stage }: Pick<Flags, 'stage'>): Flags {
+  const data = stage >= FIRST_STAGE_WITH_DATA ? ' --data DIR' : '';
+  const optional = `[--listen HOST:PORT]${stage >= FIRST_STAGE_WITH_VOTERS ? ' [--voters n1,…]' : ''}`;
+  const usage = `usage: server.ts --id n1 --nodes n1=HOST:PORT,n2=…${data} ${optional}`;
+  stopForHelp(usage);
   try {
     const flags = minimist(process.argv.slice(2), {
       string: ['id', 'nodes', 'listen', 'data', 'voters'],
@@ -37,7 +40,7 @@ export function readFlags({ stage }: Pick<Flags, 'stage'>): Flags {
     const listen = parseAddress(flags.listen ?? self.address);
     return { stage, id: self.id, listen, nodes, data: flags.data, voters: voters.map(({ id }) => id) };
   } catch (error) {
-    return stop(`${(error as Error).message}\nusage: ${USAGE}`, 2);
+    return stop(`${(error as Error).message}\n${usage}`, 2);
   }
 }
 

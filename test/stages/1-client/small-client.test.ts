@@ -148,6 +148,14 @@ slow.describe('the command line of the small client', () => {
     expect(result).to.deep.equal({ status: 1, replies: ['"ok":false', '"ok":true'] });
   });
 
+  long.it('the client prints its usage for --help, and succeeds', () => {
+    const { status, stdout } = spawnSync(process.execPath, [program, '--help'], { encoding: 'utf8' });
+    expect({ status, isUsage: stdout.startsWith('usage: client.ts') }).to.deep.equal({
+      status: 0,
+      isUsage: true,
+    });
+  });
+
   for (const [mistake, args, status] of [
     ['no arguments', [], 2],
     ['a request without a port', ['{"op":"ping"}'], 2],
