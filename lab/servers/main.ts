@@ -5,13 +5,14 @@ import { type LabKind, runLab } from '../cluster/run-lab.ts';
 import { serverDirectoryOf } from './programs.ts';
 import { SmallServers } from './small-servers.ts';
 
-const DEFAULT_SIZE = 3;
+/** The number of nodes at each stage. Stage 2 has the classic topology of one leader and four followers. */
+const DEFAULT_SIZES = [1, 1, 5, 3, 3, 3, 3, 3, 3];
 
 const USAGE = `usage: npm start STAGE [-- --nodes N --port PORT --data DIR]
 
 Runs the small server of a stage from 0 to 8 on this machine, with a prompt for requests and faults, and a web page.
 npx raftline lab STAGE runs the production server in the same lab, as does npm start without a stage.
-  --nodes N     the number of nodes, from 1 to ${MAX_NODES} (default: ${DEFAULT_SIZE}, and 1 at stages 0 and 1)
+  --nodes N     the number of nodes, from 1 to ${MAX_NODES} (default: 1 at stages 0 and 1, 5 at stage 2, and 3 from then on)
   --port PORT   the first port to try (default: ${DEFAULT_FIRST_PORT})
   --data DIR    the data directory, from stage 4 on (default: a temporary directory, removed on exit)`;
 
@@ -38,7 +39,7 @@ function readSettings(): LabSettings {
   if (args.length !== 1) reject('name one stage from 0 to 8');
   if (flags.secure)
     reject(`the small servers have no TLS or users: try npx raftline lab ${args[0]} --secure`);
-  return checkSettings(args[0], flags, ({ hasPeers }) => (hasPeers ? DEFAULT_SIZE : 1));
+  return checkSettings(args[0], flags, ({ number }) => DEFAULT_SIZES[number] ?? 1);
 }
 
 function reject(message: string): never {
