@@ -140,6 +140,10 @@ export class Cluster implements LabCluster {
     return (await poll(() => this.findLeader(), LEADER_LOOKUP_TIMEOUT_MS, LEADER_LOOKUP_INTERVAL_MS))?.node;
   }
 
+  serves(command: string): boolean {
+    return this.#servers.serves?.(command) ?? true;
+  }
+
   get asksLeaderFirst(): boolean {
     return !this.#servers.forwardsWrites;
   }

@@ -54,6 +54,8 @@ export interface LabCluster {
   readonly asksLeaderFirst?: boolean;
   /** Compiles the edits to the nodes' source, if they have one. Rejects if it does not compile. */
   readonly compileEdits?: (() => Promise<void>) | undefined;
+  /** Whether the nodes serve this command of `raftline`. By default they serve all. */
+  serves?(command: string): boolean;
   node(id: string): LabNode;
   /** The node that claims to lead the latest term, if there is one. */
   leaderId(): Promise<string | undefined>;
@@ -75,10 +77,19 @@ const MAX_SLOWDOWN = 100;
 const DEFAULT_WRITES_PER_SECOND = 20;
 const MAX_WRITES_PER_SECOND = 1_000;
 
-/** A command for the cluster. `run` returns the text to print. Errors are printed, too. */
-export interface LabCommand {
+/** A command's line in `help`. */
+export interface Usage {
   readonly usage: string;
   readonly about: string;
+  /** `help` leaves out a command that is of no use in this cluster. If it is typed anyway, its error says why. */
+  readonly isOffered?: (cluster: LabCluster) => boolean;
+}
+
+export const ifServed = (command: string) => (cluster: LabCluster) => cluster.serves?.(command) ?? true;
+const hasLinks = ({ ids }: LabCluster) => ids.length > 1;
+
+/** A command for the cluster. `run` returns the text to print. Errors are printed, too. */
+export interface LabCommand extends Usage {
   readonly run: (cluster: LabCluster, args: string) => Promise<string> | string;
   /** Disambiguates this command from a key-value command of the same name. */
   readonly matches?: (cluster: LabCluster, args: string) => boolean;
@@ -180,6 +191,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   partition: {
     usage: 'partition n1,n2 | n3,n4,n5',
     about: 'nodes reach only their own side; you still reach all of them',
+    isOffered: hasLinks,
     run: (cluster, args) => {
       const groups = args.split('|').map(parseIds);
       if (groups.some(group => group.length === 0)) throw new Error('usage: partition n1,n2 | n3,n4,n5');
@@ -192,21 +204,25 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   cut: {
     usage: 'cut n1 n2',
     about: 'nothing that n1 sends reaches n2; the other direction still works',
+    isOffered: hasLinks,
     run: forNodePair('cut', (from, to) => `cut: ${from} → ${to}`),
   },
   mend: {
     usage: 'mend n1 n2',
     about: 'restores the link from n1 to n2',
+    isOffered: hasLinks,
     run: forNodePair('mend', (from, to) => `whole: ${from} → ${to}`),
   },
   reset: {
     usage: 'reset n1 n2',
     about: 'breaks the connections between two nodes; they can reconnect',
+    isOffered: hasLinks,
     run: forNodePair('reset', (a, b) => `the connections between ${a} and ${b} are broken`),
   },
   heal: {
     usage: 'heal',
     about: 'restores all links, and delivers held messages; delays remain',
+    isOffered: hasLinks,
     run: withoutArguments('heal', cluster => {
       cluster.heal();
       const delayNotes = cluster.delays.map(
@@ -221,6 +237,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   delay: {
     usage: 'delay n3 200ms',
     about: 'delays all messages between n3 and other nodes; 0 ends it',
+    isOffered: hasLinks,
     run: (cluster, args) => {
       const [, id, amount, unit] = /^(\S+)\s+(\d+(?:\.\d+)?)\s*(ms|s)?$/.exec(args) ?? [];
       const milliseconds = Number(amount) * (unit === 's' ? 1_000 : 1);
@@ -258,6 +275,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   add: {
     usage: 'add [n6]',
     about: 'adds a node: first as a learner, then as a voter once it has caught up',
+    isOffered: ifServed('add-learner'),
     matches: (_cluster, args) => !args.startsWith('/'),
     run: afterCompiling(async (cluster, args) => {
       const [requestedId, ...extra] = parseIds(args);
@@ -269,6 +287,7 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
   remove: {
     usage: 'remove n3',
     about: 'removes a node from the cluster, and stops it; to remove a key of that name: @n1 remove n3',
+    isOffered: ifServed('change-membership'),
     matches: (cluster, args) => {
       const ids = parseIds(args);
       return ids.length > 0 && ids.every(id => cluster.ids.includes(id) || NUMBERED_NODE_ID.test(id));

@@ -36,6 +36,8 @@ export interface Placement {
 export interface Servers {
   /** Whether a follower passes a write on to its leader. */
   readonly forwardsWrites: boolean;
+  /** Whether the nodes serve this command of `raftline`. By default they serve all. */
+  serves?(command: string): boolean;
   /** Creates a node, without starting it. */
   createNode(member: NodeAddress, placement: Placement): Promise<NodeProcess>;
   /** Whether the leader with this status is connected to all other members. */

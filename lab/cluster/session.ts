@@ -5,7 +5,15 @@ import { protectJson } from '../../cli/program/unquoted-json.ts';
 import { getOwn } from '../../src/collections/get-own.ts';
 import { suggestName } from '../../src/text/suggestions.ts';
 import { PART_OF_REQUEST, UnfinishedRequest } from '../../src/wire/unfinished-request.ts';
-import { COMMANDS, type LabCluster, type LabNode, NoReplyError, partitionSidesOf } from './commands.ts';
+import {
+  COMMANDS,
+  ifServed,
+  type LabCluster,
+  type LabNode,
+  NoReplyError,
+  partitionSidesOf,
+  type Usage,
+} from './commands.ts';
 
 /** Slightly longer than the node's own timeout. */
 const DEFAULT_TIMEOUT_MS = 5_000;
@@ -128,7 +136,7 @@ export class Session {
         return '';
       case 'help':
         return args === ''
-          ? formatHelp(this.#defaultTarget, this.#externalCommands.names)
+          ? formatHelp(this.#cluster, this.#defaultTarget, this.#externalCommands.names)
           : this.#helpForCommand(args);
       case 'use':
         return this.#setDefaultNode(await this.#resolveLeader(args));
@@ -303,11 +311,6 @@ function formatJson(json: string, indent = ''): string {
   return `${open}\n${childIndent}${parts.join(`,\n${childIndent}`)}\n${indent}${close}`;
 }
 
-interface Usage {
-  readonly usage: string;
-  readonly about: string;
-}
-
 /** The commands that concern the prompt itself. */
 const PROMPT_COMMANDS = {
   use: { usage: 'use n3', about: 'asks n3 from now on; use without a node resets this' },
@@ -332,16 +335,21 @@ function helpFor(name: string): string {
   return formatColumns(rows(usagesOf(name)));
 }
 
-function formatHelp(defaultTarget: string, externalCommands: readonly string[]): string {
+function formatHelp(cluster: LabCluster, defaultTarget: string, externalNames: readonly string[]): string {
+  const offered = (usages: readonly Usage[]) =>
+    rows(usages.filter(usage => usage.isOffered?.(cluster) ?? true));
+  const externalCommands = externalNames.filter(name => ifServed(name)(cluster));
   const { use, help, quit } = PROMPT_COMMANDS;
   const kv = formatColumns([
-    ...rows(Object.values(KV_COMMANDS)),
+    ...offered(Object.values(KV_COMMANDS)),
     ['{"op":"get","key":"/a"}', 'any line of JSON, sent as it is'],
     ['@n3 get /a', 'asks n3; also @n3 status, hello, help, or JSON'],
     ...rows([use]),
   ]);
-  const labCommands = formatColumns(rows([...Object.values(COMMANDS), help, quit]));
-  const extra = formatColumns([[externalCommands.join(', '), 'as in raftline; for details: help watch']]);
+  const labCommands = formatColumns(offered([...Object.values(COMMANDS), help, quit]));
+  const extra = formatColumns([
+    [externalCommands.join(', '), `as in raftline; for details: help ${externalCommands[0]}`],
+  ]);
   return [
     `Ask ${defaultTarget}:\n${kv}`,
     ...(externalCommands.length === 0 ? [] : [extra]),
@@ -387,6 +395,7 @@ export const KV_COMMANDS: Readonly<Record<string, KvCommand>> = {
   add: {
     usage: 'add /KEY [BY]',
     about: 'adds 1, or BY, to the number in a key',
+    isOffered: ifServed('add'),
     flags: {},
     request: ([key, delta = '1', ...extra]) =>
       key === undefined || extra.length > 0

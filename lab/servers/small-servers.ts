@@ -10,6 +10,10 @@ import { SmallServer } from './small-server.ts';
 import { createGrpcTap, type Tap, tapLines } from './wiretap.ts';
 
 const STAGE_WITH_GRPC = 3;
+const STAGE_WITH_MEMBERSHIP = 8;
+/** The commands of `raftline` that need only the operations of a small server. */
+const COMMANDS = ['get', 'set', 'remove', 'list', 'ping', 'status', 'hello'];
+const MEMBERSHIP_COMMANDS = ['add-learner', 'change-membership'];
 const CHANGE_TIMEOUT_MS = 10_000;
 
 /** Nodes that run a stage's server.ts. The lab breaks and observes them from outside, so they need no code for it. */
@@ -30,6 +34,11 @@ export class SmallServers implements Servers {
     this.#options = options;
     this.#tap = stage.number === STAGE_WITH_GRPC ? createGrpcTap() : tapLines;
     switchboard.onTunnel = (from, to, ends) => this.#onTunnel(from, to, ends);
+  }
+
+  serves(command: string): boolean {
+    if (MEMBERSHIP_COMMANDS.includes(command)) return this.#stage.number >= STAGE_WITH_MEMBERSHIP;
+    return COMMANDS.includes(command);
   }
 
   async createNode(member: NodeAddress, { founders }: Placement): Promise<NodeProcess> {

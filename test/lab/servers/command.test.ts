@@ -101,6 +101,12 @@ long.describe('npm start STAGE', () => {
     expect(spawnSync('script', ['-qec', line, '/dev/null'], options).stdout).to.include('n1 is killed');
   });
 
+  it('stage 2 has five nodes, and its help lists only what they can do', () => {
+    const { stdout } = run([MAIN, '2', '--port', String(randomFirstPort())], 'help\nquit\n');
+    expect(stdout).to.include('5 nodes of the small server').and.include('partition n1');
+    expect(stdout).not.to.match(/\b(?:txn|history|rollback|add-learner)\b|add \/KEY|add \[n6\]|remove n3/);
+  });
+
   it('a dead node refuses connections, although they pass through the lab', async () => {
     const lab = await startLab(['2', '--nodes', '2'], { env: { DEBUG: 'raftline:*' } });
     await lab.type('kill n2');
@@ -109,6 +115,10 @@ long.describe('npm start STAGE', () => {
 
   it('add and remove change the voters of stage 8', async () => {
     const lab = await startLab(['8', '--nodes', '1']);
+    expect(await lab.type('help'))
+      .to.include('add [n6]')
+      .and.include('add-learner, change-membership')
+      .and.not.match(/\b(?:txn|history|rollback|remove-node|partition)\b|add \/KEY/);
     expect(await lab.type('add')).to.include(`n2 at 127.0.0.1:${lab.firstPort + 1} votes now`);
     expect(await lab.type('remove n1')).to.include('n1 is no longer a member; members: n2');
     expect(await lab.type('add x')).to.include(`x at 127.0.0.1:${lab.firstPort + 2} votes now`);
@@ -138,6 +148,18 @@ long.describe('npm start STAGE', () => {
     expect(pidsOf(lab).filter(isAlive)).to.have.length(2);
     await lab.end();
     await eventually('the servers have exited', () => !pidsOf(lab).some(isAlive));
+  });
+
+  it('--help prints the usage of a server, in which only the optional flags have brackets', () => {
+    for (const [stage, usage] of [
+      [0, /^usage: server\.ts \[PORT\]\n$/],
+      [2, /^usage: server\.ts --id \S+ --nodes \S+ \[--listen \S+\]\n$/],
+      [8, /^usage: server\.ts --id \S+ --nodes \S+ --data DIR \[--listen \S+\] \[--voters \S+\]\n$/],
+    ] as const) {
+      const { status, stdout, stderr } = run([serverOf(stage), '--help']);
+      expect({ status, stderr }).to.deep.equal({ status: 0, stderr: '' });
+      expect(stdout).to.match(usage);
+    }
   });
 
   it('an invalid command line is explained, by the command and by a server', () => {
