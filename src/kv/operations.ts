@@ -1,6 +1,6 @@
 /**
  * The operations of the small servers. Each is declared here once, with its kind, its fields and its effect. The servers
- * route by kind, so an operation that is added here works at every stage: see "Adding an operation" in ROADMAP.md.
+ * route by kind, so an operation that is added here works at every stage: see docs/guides/adding-an-operation.md.
  */
 import { renderOutcome } from '../wire/rejection-messages.ts';
 import type { Outcome } from '../wire/reply.ts';

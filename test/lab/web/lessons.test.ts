@@ -17,7 +17,7 @@ const routesIn = (text: string) =>
 describe('the lessons and the page', () => {
   it('every link to the page names a view or a story that it has', () => {
     const stories: { name: string }[] = JSON.parse(read('dist/page/lab/web/scenarios/index.json'));
-    const routes = [read('ROADMAP.md'), ...LESSONS.map(textOf)].flatMap(routesIn);
+    const routes = [read('docs/guides/running-a-stage.md'), ...LESSONS.map(textOf)].flatMap(routesIn);
     const unknown = routes.filter(route =>
       route.show === 'story' ? !stories.some(({ name }) => name === route.name) : route.show === 'nothing',
     );

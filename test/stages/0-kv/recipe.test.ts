@@ -19,9 +19,7 @@ const SCHEMA = 'stages/3-protobuf/peers.proto';
 const FIRST_STAGE_WITH_LOG = 4;
 const FIRST_STAGE_WITH_READ_INDEX = 5;
 
-const [, recipe = ''] = readFileSync(join(PROJECT_ROOT, 'ROADMAP.md'), 'utf8').split(
-  '## Adding an operation',
-);
+const recipe = readFileSync(join(PROJECT_ROOT, 'docs/guides/adding-an-operation.md'), 'utf8');
 const blockOf = (language: string) => recipe.split(`\`\`\`${language}\n`)[1]?.split('```')[0] ?? '';
 const [APPEND = {}, LENGTH = {}] =
   blockOf('sh')
