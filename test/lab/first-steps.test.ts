@@ -12,11 +12,14 @@ import { makeScratchDirectory } from '../shared/scratch.ts';
 import { skip } from '../shared/skip.ts';
 import { hasNetcat, hasTerminal, NO_NETCAT, NO_TERMINAL, ROOT, RunningLab } from './servers/lab-terminal.ts';
 
-/** The README up to its picture: two blocks of shell commands, and a paragraph of commands for the lab's prompt. */
+/** The README up to its picture: three blocks of shell commands, and a paragraph of commands for the lab's prompt. */
 function readFirstScreen() {
   const [screen = ''] = readFileSync(join(ROOT, 'README.md'), 'utf8').split('![');
-  const [, npmBlock = '', , transcript = '', paragraph = '', ...otherBlocks] = screen.split('```\n');
-  const [start = '', suite, test = '', ...otherLines] = npmBlock.trim().split('\n');
+  const [, npmBlock = '', , netcat = '', stages = '', otherClients = '', paragraph = '', ...otherBlocks] =
+    screen.split('```\n');
+  const [start = '', suite, ...otherLines] = npmBlock.trim().split('\n');
+  const [test = ''] = /npm test \d/.exec(stages) ?? [];
+  const transcript = netcat + otherClients;
   expect(suite, 'the command that runs this suite').to.match(/^npm test +#/);
   expect([...otherBlocks, ...otherLines], 'commands that no test runs').to.deep.equal([]);
   const steps = Array.from(transcript.matchAll(/^\$ (.*)\n([^$]*)/gm), ([, command = '', shown = '']) => ({
