@@ -122,9 +122,9 @@ function checkKnown(documents: readonly SpringDocument[], profiles: readonly str
   }
   if (profiles.some(profile => known.has(profile))) return;
   // With `default` alone, the application would no longer start with its own profile.
-  const names = quoteIfNeeded([...profiles, 'default'].join(','));
+  const names = [...profiles, 'default'].map(name => quoteIfNeeded(name));
   throw new SettingsError(
-    `it has no profile ${formatTruncatedList(profiles)}, only ${formatTruncatedList([...known])}; correct the name, or if none of these applies, use --profile ${names}, or "profile: ${names}" for a layer`,
+    `it has no profile ${formatTruncatedList(profiles)}, only ${formatTruncatedList([...known])}; correct the name, or if none of these applies, use --profile ${names.join(',')}, or "profile: [${names.join(', ')}]" for a layer`,
   );
 }
 

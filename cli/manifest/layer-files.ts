@@ -11,7 +11,7 @@ import { quoteForShell } from '../../src/wire/shell.ts';
 import { writingRulesOf } from '../review/schemas.ts';
 import type { Layer } from './manifest.ts';
 import { Problems } from './problems.ts';
-import { describeFault, ENCRYPT_ALL_ADVICE, resolveSecrets } from './secret-faults.ts';
+import { adviseEncryptingAll, describeFault, resolveSecrets } from './secret-faults.ts';
 import { describeFileError, formatOf, locate, readSourceFile, type SourceFile } from './source-file.ts';
 import { checkSpringLists } from './spring-lists.ts';
 
@@ -86,7 +86,7 @@ function toLayerFile(layer: Layer, source: SourceFile, problems: Problems): Laye
   const file = { ...layer, source, values };
   for (const fault of faults) {
     reportAt(file, fault.key, describeFault(layer, fault), problems);
-    if (fault.code === 'plain' && layer.recipients.length > 0) problems.advise(ENCRYPT_ALL_ADVICE);
+    if (fault.code === 'plain' && layer.recipients.length > 0) problems.advise(adviseEncryptingAll(layer));
   }
   for (const [key, value] of values) {
     const problem = whyNotStorable(key, value);

@@ -13,6 +13,7 @@ import { closestMatch } from '../../src/text/suggestions.ts';
 import { RaftlineError } from '../../src/wire/errors.ts';
 import { type Field, key as text } from '../../src/wire/fields.ts';
 import { type ListedPolicy, POLICY_OPS } from '../../src/wire/policy-ops.ts';
+import { quoteForShell } from '../../src/wire/shell.ts';
 import { schemaJsonOf } from '../formats/schema-file.ts';
 import { parseProfiles } from '../formats/spring-profiles.ts';
 import { findNegation } from '../options/patterns.ts';
@@ -78,6 +79,8 @@ export interface Layer {
   readonly policy: ListedPolicy;
   /** The file and line that declare it. */
   readonly location: string;
+  /** What a command needs to find its manifest: ` --file PATH`, or nothing for the default. */
+  readonly manifestOption: string;
 }
 
 export interface Manifest {
@@ -244,6 +247,8 @@ class ManifestReader {
         ...(recipients.length > 0 && encrypt.length > 0 && { encrypt }),
       },
       location: locate(this.#source, pathOf(prefix)),
+      manifestOption:
+        this.#source.path === DEFAULT_MANIFEST ? '' : ` --file ${quoteForShell(this.#source.path)}`,
     };
     this.#layers.set(prefix, layer);
     return layer;

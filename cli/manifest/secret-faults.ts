@@ -14,8 +14,9 @@ export interface FileFault {
   readonly code: SecretFault['code'] | 'placeholder' | 'number' | 'composite';
 }
 
-export const ENCRYPT_ALL_ADVICE =
-  'to encrypt the plain secrets in place, run raftline secrets encrypt --write; if a value is no secret, narrow its pattern first';
+export function adviseEncryptingAll({ manifestOption }: Layer): string {
+  return `to encrypt the plain secrets in place, run raftline secrets encrypt --write${manifestOption}; if a value is no secret, narrow its pattern first`;
+}
 
 /** The text to store at each key, with ciphertext in place of the tokens. */
 export function resolveSecrets(
@@ -43,21 +44,30 @@ function kindOfPlain(node: ConfigNode | undefined): FileFault['code'] {
   return node instanceof Literal ? 'number' : 'composite';
 }
 
-/** The word in the manual's examples, a variable of the shell, or the mask of another tool. */
-const PLACEHOLDER = /^(?:TOKEN|\$[A-Z_][A-Z\d_]*|\*{3,})$/;
+/** Besides the references that every writer knows, these only stand for a secret. */
+const PLACEHOLDERS = [
+  /^TOKEN$/, // in the manual's examples
+  /^\*{3,}$/, // the mask of another tool
+  /^\$[A-Z_][A-Z\d_]*$/, // a variable of the shell
+  /^\$\w*(?:\{.+\}|\(.+\)$)/, // ${A}-b, Grafana's $__env{A}, and Kubernetes' $(A)
+  /^(?:<%.*%>|%env\(.+\)%|@[\w.-]+@)$/, // Rails, Symfony and Maven
+];
 
 /** A token of such a text would pass every check, and replace the real secret. */
 export function isPlaceholder(text: string): boolean {
-  return isStandIn(text) || isGarbled(text) || PLACEHOLDER.test(text.trim());
+  return isStandIn(text) || isGarbled(text) || PLACEHOLDERS.some(pattern => pattern.test(text.trim()));
 }
 
-export function describeFault({ prefix, recipients, encrypt }: Layer, { key, code }: FileFault): string {
+export function describeFault(
+  { prefix, recipients, encrypt, manifestOption }: Layer,
+  { key, code }: FileFault,
+): string {
   const pattern = encrypt.find(text => isSecretKey({ prefix, encrypt: [text] }, key));
   if (code === 'switch')
     return `${key} matches "encrypt", but is a switch, which a token would turn into a string; narrow the pattern ${pattern}`;
   if (recipients.length === 0)
     return `${key} is a secret, but ${prefix} has no recipients; give it some, or move the secret to a layer that has them`;
-  const token = `the token from raftline secrets encrypt ${quoteForShell(key)}`;
+  const token = `the token from raftline secrets encrypt ${quoteForShell(key)}${manifestOption}`;
   const noToken = `${key} matches "encrypt", but is not a token`;
   switch (code) {
     case 'plain':

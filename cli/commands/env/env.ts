@@ -103,7 +103,7 @@ the rest of a move or import. docs/reference/cli-conventions.md has more on sign
   raftline env /app/ --watch -- ./server
   raftline env /production/ optional:/canary/ --cache-file env.json -- ./server
   eval "$(raftline env /app/ --format shell)"     sets the variables in this shell
-  raftline env /app/ --format dotenv > .env`,
+  (umask 077; raftline env /app/ --format dotenv > .env)`,
   flags: ENV_FLAGS,
   arity: [1, Number.POSITIVE_INFINITY],
   takesCommand: true,

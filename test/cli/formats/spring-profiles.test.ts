@@ -109,7 +109,7 @@ describe('the documents of Spring profiles', () => {
   it('a profile without a document is advised to add default, and stays active', async () => {
     const documents = ['spring.profiles.active: dev', `${ON}: dev\ndebug: true`];
     expect(await rejectionOf(documents, 'qa')).to.include(
-      'use --profile qa,default, or "profile: qa,default"',
+      'use --profile qa,default, or "profile: [qa, default]"',
     );
     expect(await read(documents, 'qa,default')).to.deep.equal({ 'spring.profiles.active': 'qa,default' });
   });

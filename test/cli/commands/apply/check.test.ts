@@ -195,7 +195,9 @@ describe(
         });
         const { err } = await repo.run(['apply', '--check']);
         expect(err).to.include('3 problems');
-        expect(err.match(/secrets encrypt \S+/g)).to.deep.equal(['secrets encrypt --write;']);
+        expect(err.match(/secrets encrypt \S+/g)).to.deep.equal(['secrets encrypt --write']);
+        // The test runs in another directory, as a hook for several services does.
+        expect(err).to.match(/--write --file \S+raftline\.yaml;/);
       });
     });
 

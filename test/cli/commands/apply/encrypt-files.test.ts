@@ -64,7 +64,8 @@ describe(
 
     slow.it('leaves and names what only stands for a secret', async () => {
       const standIns = ['', '""', `\${PASSWORD:x}`, '"{{ .Values.pw }}"', '(sensitive, not shown)', 'TOKEN'];
-      standIns.push('$PASSWORD', '$S3_SECRET', '"********"');
+      standIns.push('$PASSWORD', '$S3_SECRET', '"********"', '$(PW)', '$__env{PW}', `\${PW}-x`);
+      standIns.push('<%= ENV["PW"] %>', '"%env(PW)%"', '"@db.password@"');
       const lines = standIns.map((text, index) => `${index}-password: ${text}\n`).join('');
       repo.write({ 'prod.yaml': `${lines}password: hunter2\n` });
       const { status, err } = await encryptAll();
