@@ -1,7 +1,5 @@
 import type { Client } from '../../client/client.ts';
-import { baseKeysIn, readSharedMasks } from '../../client/config/bases.ts';
 import type { Policy } from '../../client/config/policies.ts';
-import { contextOfClient } from '../../client/config/target.ts';
 import { ignoreUnsupported } from '../../client/errors.ts';
 import { readSharedPatterns } from '../../client/tooling/read/environment.ts';
 import { readPolicies } from '../../client/tooling/read/reader.ts';
@@ -37,15 +35,6 @@ export async function maskingPoliciesOf(
 ): Promise<ClusterPolicy[]> {
   const near = readingPoliciesOf(client, prefixes);
   return (await Promise.all([near, readSharedPatterns(client, prefixes, near)])).flat();
-}
-
-/** `all` policies, and the masks that the layers with these prefixes get from the others of their chains. */
-export async function withSharedMasks(
-  client: Client,
-  all: readonly ClusterPolicy[],
-  prefixes: readonly string[],
-): Promise<ClusterPolicy[]> {
-  return [...all, ...(await readSharedMasks(prefixes, all, baseKeysIn(contextOfClient(client))))];
 }
 
 /** The policies that validate a write of one key: those of the outermost document with a schema that has the key. */

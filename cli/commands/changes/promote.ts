@@ -1,13 +1,14 @@
 import type { ReviewablePlan } from '../../../client/client.ts';
 import { planPromote } from '../../../client/config/promote.ts';
 import { baseOf } from '../../../client/keys/key-selection.ts';
+import { withSharedMasks } from '../../../client/tooling/read/environment.ts';
 import { parseOnly } from '../../../client/views/layer-names.ts';
 import { truncateText } from '../../../src/wire/text.ts';
 import { clientCommand } from '../../program/command-context.ts';
 import { printError } from '../../program/output.ts';
 import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from '../../review/apply-plan.ts';
 import { describeUnprotected } from '../../review/lost-protection.ts';
-import { type ClusterPolicy, policiesOf, withSharedMasks } from '../../review/policies.ts';
+import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
 import { selectKeys } from './selection.ts';
 
 export const promote = clientCommand({

@@ -1,5 +1,6 @@
 import { hasCode } from '../../../client/errors.ts';
 import { KeyMover } from '../../../client/tooling/move/move.ts';
+import { withSharedMasks } from '../../../client/tooling/read/environment.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { endsWithName } from '../../../src/wire/text.ts';
 import { keyPrefix } from '../../options/prefix.ts';
@@ -15,7 +16,7 @@ import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
 import { untilStopped } from '../../program/stoppable-writes.ts';
 import { findingPrinter } from '../../program/warnings.ts';
 import { describeUnprotected } from '../../review/lost-protection.ts';
-import { policiesOf, withSharedMasks } from '../../review/policies.ts';
+import { policiesOf } from '../../review/policies.ts';
 import { findPlanViolations, type PlannedWrite, rejectViolations } from '../../review/violations.ts';
 
 export const move = clientCommand({

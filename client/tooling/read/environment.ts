@@ -22,6 +22,7 @@ import {
   readChains,
   readChainsThrough,
   readLayerAround,
+  readSharedMasks,
 } from '../../config/bases.ts';
 import { afterChange, type LayerSource, readStack, Snapshot } from '../../config/environments.ts';
 import { mayBeLayer } from '../../config/layer-records.ts';
@@ -191,4 +192,13 @@ export async function readSharedPatterns(
   if (around.length === 0 && !policies.some(mayBeLayer)) return [];
   const all = await policiesAround(client, ['']);
   return sharedPatternsOf(await readChainsThrough(prefixes, all, read), all);
+}
+
+/** `all` policies, and the masks that the layers with these prefixes get from the others of their chains. */
+export async function withSharedMasks(
+  client: Client,
+  all: readonly Policy[],
+  prefixes: readonly string[],
+): Promise<Policy[]> {
+  return [...all, ...(await readSharedMasks(prefixes, all, baseKeysIn(contextOfClient(client))))];
 }
