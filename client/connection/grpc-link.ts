@@ -17,7 +17,7 @@ import type { ClientTls } from './tls.ts';
 const WRITE_CAPACITY_BYTES = 1_048_576;
 /** With this many calls in flight, the link reports no write capacity until a reply arrives. */
 const MAX_IN_FLIGHT_CALLS = 1_024;
-/** After this long, the next address of a host name is tried as well, as by `net.connect` (RFC 8305 §5). */
+/** After this long, the next address of a host name is tried as well (RFC 8305 §5). `net.connect` waits 500 ms. */
 const NEXT_ADDRESS_DELAY_MS = 250;
 
 /** Why gRPC could not be loaded. */

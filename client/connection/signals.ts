@@ -1,6 +1,6 @@
 /*
  * An application may pass one signal, such as its shutdown signal, to millions of calls, so a call must not leak memory
- * on it. `AbortSignal.any` leaks: Node.js keeps an entry for each result for as long as the source lives.
+ * on it. A result of `AbortSignal.any` that still has a listener lives as long as its sources. These links end with the call.
  */
 
 import { onAbort } from '../../src/ports/abort.ts';

@@ -1,6 +1,5 @@
 import type { Entry } from '../../src/raft/log.ts';
 import { parseJson } from '../../src/wire/json.ts';
-import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { PREFIX_LENGTH } from './checksum.ts';
 
 /** Caches the last decoded entry, since applying an entry reads its command several times. */
@@ -35,7 +34,7 @@ export class EncodedEntry implements Entry {
 
   get command(): unknown {
     if (lastDecoded?.entry !== this) {
-      const [, , command] = parseJson(decodeUtf8(this.bytes, PREFIX_LENGTH, this.size)) as unknown[];
+      const [, , command] = parseJson(this.bytes.toString('utf8', PREFIX_LENGTH, this.size)) as unknown[];
       lastDecoded = { entry: this, command };
     }
     return lastDecoded.command;

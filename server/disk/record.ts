@@ -2,7 +2,7 @@ import { isAscii } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import { type Entry, isNonNegativeInteger, type Position, type Proposal } from '../../src/raft/log.ts';
 import { hasLongValue, isObject, LONG_STRING_LENGTH, parseJson } from '../../src/wire/json.ts';
-import { bytesOfLine, decodeUtf8 } from '../memory/off-heap-text.ts';
+import { bytesOfLine } from '../memory/off-heap-text.ts';
 import {
   endOfRecord,
   formatChecksum,
@@ -88,7 +88,7 @@ export function encodeEntryLine(entry: Entry): string {
   entry.line ??=
     bytes === undefined
       ? encodeRecord([index, term, entry.command])
-      : decodeUtf8(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length), 0, bytes.length - 1);
+      : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length - 1).toString();
   return entry.line;
 }
 
@@ -312,7 +312,7 @@ export class RecordReader {
 
   #decodeFrom(start: number): string {
     const end = this.#lineEnd;
-    return this.#isAscii ? this.#buffer.toString('latin1', start, end) : decodeUtf8(this.#buffer, start, end);
+    return this.#buffer.toString(this.#isAscii ? 'latin1' : 'utf8', start, end);
   }
 
   /** The bytes after the last newline, once `next` has returned false. */

@@ -3,7 +3,6 @@ import { isConfiguration } from '../../src/raft/configuration.ts';
 import { isNonNegativeInteger, type Position } from '../../src/raft/log.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { admitWithoutMargin, isAboutToAbort } from '../memory/heap-too-small.ts';
-import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { type Heap, UNLIMITED_HEAP } from '../ports/memory.ts';
 import type { SnapshotHeader, SnapshotStream } from '../ports/storage.ts';
 import { FutureFormatError, MAX_FEATURE_LEVEL } from '../state/command-levels.ts';
@@ -55,7 +54,7 @@ export class SnapshotSource implements SnapshotStream {
   }
 
   read(isEnough: (bytes: number) => boolean): string {
-    return decodeUtf8(this.readBytes(isEnough));
+    return this.readBytes(isEnough).toString();
   }
 
   /** Like `read`. The bytes are valid until the next call. */

@@ -44,8 +44,7 @@ export function heapCapacity(): number {
 function setStartupFlags(): void {
   // Only `gc()` tells at once whether a heap is full of garbage or of live objects. It appears only in new contexts.
   setFlagsFromString('--expose-gc');
-  // By default V8 aborts when a few collections in a row leave 80% in use. Node.js 20 ended an allocating loop at 82%,
-  // which completed with this flag. A large removal may take 88%.
+  // By default V8 aborts when a few collections in a row free little: a heap of 64 MiB at 95%. This flag lets it fill.
   setFlagsFromString('--no-detect-ineffective-gcs-near-heap-limit');
 }
 

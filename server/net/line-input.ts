@@ -3,7 +3,6 @@ import { Transform, type TransformCallback } from 'node:stream';
 import { LONG_STRING_LENGTH } from '../../src/wire/json.ts';
 import { TELNET_TIMING_MARK } from '../../src/wire/telnet.ts';
 import type { Account } from '../memory/ledger.ts';
-import { decodeUtf8 } from '../memory/off-heap-text.ts';
 import { stringBytes } from '../memory/sizes.ts';
 
 const NEWLINE = 0x0a;
@@ -294,7 +293,7 @@ export class LineInput {
     const { lines, isAsciiOnly, start } = next;
     const end = endOfLinesToDecode(lines, start);
     // Most lines are ASCII, and Node decodes that faster as latin1 than as UTF-8.
-    this.#text = isAsciiOnly ? lines.toString('latin1', start, end) : decodeUtf8(lines, start, end);
+    this.#text = lines.toString(isAsciiOnly ? 'latin1' : 'utf8', start, end);
     this.#bytes = this.#isTrusted && isAsciiOnly ? lines.subarray(start, end) : undefined;
     next.start = end;
     if (end === lines.length) this.#undecoded.shift();

@@ -1,19 +1,18 @@
+import { getHeapStatistics } from 'node:v8';
 import { expect } from 'chai';
 import { encodeReplyLine } from '../../../server/api/reply-line.ts';
-import { decodeUtf8 } from '../../../server/memory/off-heap-text.ts';
 import type { SplitLine } from '../../../server/net/output.ts';
 import { encodeReply } from '../../../src/wire/reply.ts';
 
 describe('long text outside the heap', () => {
-  for (const [kind, start] of [
-    ['valid text', Buffer.from('\ufeffé€\u{1f600}\0')],
-    ['invalid bytes', Buffer.of(0xff, 0xed, 0xa0, 0x80, 0xe2)],
-  ] as const)
-    it(`a long line that starts with ${kind} is decoded as a short one is`, () => {
-      const bytes = Buffer.concat([Buffer.from('<'), start, Buffer.alloc(1_100_000, 'x'), Buffer.from('>')]);
-      const end = bytes.length - 1;
-      expect(decodeUtf8(bytes, 1, end) === bytes.toString('utf8', 1, end)).to.equal(true);
-    });
+  it('Node.js decodes a long UTF-8 line without the heap', () => {
+    const bytes = Buffer.alloc(7_000_000, 'xé€x');
+    const before = getHeapStatistics().used_heap_size;
+    const text = bytes.toString();
+    expect(getHeapStatistics().used_heap_size - before, 'the growth of the heap').to.be.below(
+      text.length / 2,
+    );
+  });
 });
 
 describe('a reply with a long string', () => {
