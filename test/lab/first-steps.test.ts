@@ -186,8 +186,8 @@ long.describe('the first steps in a fresh clone', function () {
       });
   });
 
-  // It builds everything again, and repeats the tests of a stage.
-  full.it("the README's test command passes, and shows the rules of its stage", () => {
+  // It repeats the tests of a stage.
+  full.it("the README's test command passes, shows the rules of its stage, and builds nothing", () => {
     removeBuild();
     const { RAFTLINE_TEST, MOCHA_WORKER_ID, ...env } = process.env;
     const { status, stdout, stderr } = spawnSync(readFirstScreen().test, {
@@ -198,5 +198,6 @@ long.describe('the first steps in a fresh clone', function () {
     });
     expect(status, stdout + stderr).to.equal(0);
     expect(stdout).to.include('the nodes elect a leader, and replace it when it dies');
+    expect(existsSync(join(cwd, 'dist')), 'whether dist exists').to.equal(false);
   });
 });

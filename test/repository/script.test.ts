@@ -235,6 +235,8 @@ long.describe('tools/build/raftline.mjs', function () {
       return script.output.match(/(?<=building the )\w+/g);
     };
     write('bin/serve.ts', 'export const edited = 1;\n');
+    write('test/stages/2-two/a.test.ts', "import '../../path.ts';\nit('runs', () => {});\n");
+    expect(await targetsOf('2')).to.equal(null);
     expect(await targetsOf('plain')).to.equal(null);
     expect(existsSync(join(project, 'dist'))).to.equal(false);
     expect(await targetsOf('program')).to.deep.equal(['program']);

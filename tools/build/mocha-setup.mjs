@@ -15,12 +15,12 @@ shareCompileCache();
 
 // `npm test` has done this already, and so has the parent of a worker.
 if (process.env.TESTS_BUILT_IN !== root) {
+  // A named file runs all of its tests: test/shared/long.ts reads this variable.
+  if (args.some(arg => arg.endsWith('.test.ts'))) process.env.RAFTLINE_TEST ??= 'full';
   const all = allSpecs();
   const named = args.filter(arg => /\btest\b/.test(arg)).map(arg => relative(root, arg).replaceAll(sep, '/'));
   // A directory or a glob, which Mocha expands later, may stand for any test.
   await buildForTests(named.length > 0 && named.every(spec => all.includes(spec)) ? named : all);
-  // A named file runs all of its tests: test/shared/long.ts reads this variable.
-  if (args.some(arg => arg.endsWith('.test.ts'))) process.env.RAFTLINE_TEST ??= 'full';
 }
 
 // By now, Mocha has chosen whether its own report has colours.

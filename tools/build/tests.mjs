@@ -143,7 +143,9 @@ export async function buildForTests(specs) {
   const targets = NEEDED_BY.filter(([, tests]) => specs.some(spec => tests.test(spec))).map(
     ([target]) => target,
   );
-  await build(namesProgram(specs) ? ['program', ...targets] : targets);
+  // The fixtures of a stage can start the program, but only its long tests do.
+  const mayRunProgram = specs.filter(spec => runsLongTests() || !spec.startsWith('test/stages/'));
+  await build(namesProgram(mayRunProgram) ? ['program', ...targets] : targets);
   // mocha-setup.mjs reads this variable.
   process.env.TESTS_BUILT_IN = root;
 }
@@ -195,12 +197,12 @@ export async function test(args) {
   const specs =
     selectors.length > 0 ? selectors.flatMap(selector => selectSpecs(all, selector)) : inRunOrder(all);
   if (flags.some(isWatchFlag)) return runOnEachSave([at('tools/build/raftline.mjs'), 'test', ...args]);
-  await buildForTests(specs);
   // test/shared/long.ts reads this variable, and then adds the long tests or omits the slow ones.
   if (args.includes('--full')) process.env.RAFTLINE_TEST = 'full';
   else if (args.includes('--all')) process.env.RAFTLINE_TEST = 'all';
   else if (selectors.some(selector => namesFile(all, selector))) process.env.RAFTLINE_TEST = 'full';
   else if (selectors.length === 0) process.env.RAFTLINE_TEST ||= 'quick';
+  await buildForTests(specs);
   const stages = selectors.flatMap(pathsOf).filter(path => /^test\/stages\/[^/]+$/.test(path));
   const isOneRaftStage =
     selectors.length === 1 &&

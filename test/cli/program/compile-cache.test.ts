@@ -20,7 +20,9 @@ long.describe('the cache of compiled code', () => {
 
   /** Runs a command, and returns the files in the temporary directory. */
   async function cachedFiles(): Promise<string[]> {
-    expect(await raftline(['get', '--help'], { env: { TMPDIR: temporary } })).to.include({
+    expect(
+      await raftline(['get', '--help'], { env: { TMPDIR: temporary, NODE_COMPILE_CACHE: '' } }),
+    ).to.include({
       status: 0,
       err: '',
     });

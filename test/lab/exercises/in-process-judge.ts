@@ -4,7 +4,7 @@ import { type Exercise, fileOf, PROJECT_ROOT, reactionTestsOf } from '../../../l
 import type { TestResult } from '../../../lab/exercises/test-worker.ts';
 import { addCopy } from '../../../sim/mutants/loader.ts';
 
-const RELATIVE_IMPORT = /^(?:import|export) (?!type )[^;']*'(\.[^']+)';/gm;
+const RELATIVE_IMPORT = /^(?:import|export) (?!type )[^;']*'(\.[^']+\.ts)';/gm;
 
 const importsByFile = new Map<string, readonly string[]>();
 

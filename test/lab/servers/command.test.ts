@@ -185,7 +185,7 @@ function loadedFiles(file: string, found = new Set<string>()): Set<string> {
   if (found.has(file)) return found;
   found.add(file);
   for (const [, path = ''] of readFileSync(file, 'utf8').matchAll(
-    /^(?:import|export) (?!type )[^;']*'(\.[^']+)';/gm,
+    /^(?:import|export) (?!type )[^;']*'(\.[^']+\.ts)';/gm,
   ))
     loadedFiles(join(dirname(file), path), found);
   return found;
