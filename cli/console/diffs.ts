@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { decodeBinaryValue } from '../../src/wire/binary-value.ts';
 import { truncateText } from '../../src/wire/text.ts';
@@ -50,7 +50,7 @@ export function listedDiffs(): typeof diffOf {
 function displayValue(value: string): string {
   const bytes = decodeBinaryValue(value);
   if (typeof bytes === 'string') return value;
-  const digest = createHash('sha256').update(bytes).digest('hex').slice(0, 12);
+  const digest = hash('sha256', bytes).slice(0, 12);
   return `(binary data, ${bytes.length} bytes, SHA-256 ${digest}…)`;
 }
 

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { Client, Policy } from '../../client/client.ts';
 import type { PolicyChange } from '../../client/config/policies.ts';
 import { reviewPatterns } from '../../client/tooling/policy/policy-change.ts';
@@ -134,7 +134,5 @@ async function readEdit(client: Client, edit: PolicyEdit) {
 }
 
 function etagOf({ keepVersions, sensitive, schema }: Policy): string {
-  return createHash('sha256')
-    .update(JSON.stringify([keepVersions, sensitive, schema]))
-    .digest('base64url');
+  return hash('sha256', JSON.stringify([keepVersions, sensitive, schema]), 'base64url');
 }

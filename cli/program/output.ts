@@ -45,9 +45,7 @@ function waitForDrain(stdout: NodeJS.WritableStream): Promise<void> {
 const closedPipes = new WeakMap<NodeJS.WritableStream, AbortController>();
 
 function closedPipeOf(stdout: NodeJS.WritableStream): AbortController {
-  const controller = closedPipes.get(stdout) ?? new AbortController();
-  closedPipes.set(stdout, controller);
-  return controller;
+  return closedPipes.getOrInsertComputed(stdout, () => new AbortController());
 }
 
 /** Aborted when a write has found that the reader of standard output is gone. A stream, such as `watch`, then ends. */

@@ -69,8 +69,7 @@ export function replaceStandardStreams(onDropped: (lineCount: number) => void): 
     const stats = fstatSync(fd);
     if (!isatty(fd) && !stats.isFIFO() && !stats.isSocket()) continue;
     const file = `${stats.dev} ${stats.ino}`;
-    const queue = queues.get(file) ?? new OutputQueue(onDropped);
-    queues.set(file, queue);
+    const queue = queues.getOrInsertComputed(file, () => new OutputQueue(onDropped));
     Object.defineProperty(process, name, { value: new QueuedStream(fd, queue), configurable: true });
   }
   if (queues.size === 0) return;

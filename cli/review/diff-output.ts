@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { Client, Diff, Difference, KeySelection } from '../../client/client.ts';
 import { baseOf } from '../../client/keys/key-selection.ts';
 import type { TextChange } from '../../config/document/outline-changes.ts';
@@ -115,7 +115,7 @@ export function formatMembers(path: string, members: readonly string[]): string[
 function formatValue(value: string): string {
   const bytes = decodeBinaryValue(value);
   if (typeof bytes === 'string') return quoteIfNeeded(value);
-  const digest = createHash('sha256').update(bytes).digest('hex').slice(0, 12);
+  const digest = hash('sha256', bytes).slice(0, 12);
   return `(binary, ${formatCount(bytes.length, 'byte')}, sha256 ${digest})`;
 }
 

@@ -42,10 +42,7 @@ export async function* watchAndWarn(
   options: WatchOptions,
   subject: string,
 ): AsyncGenerator<WatchUpdate, void, void> {
-  let onEnded = (): void => {};
-  const ended = new Promise<void>(resolve => {
-    onEnded = resolve;
-  });
+  const { promise: ended, resolve: onEnded } = Promise.withResolvers<void>();
   const watch = { isCurrent: true, stale: undefined, ended, denial: undefined as Error | undefined };
   warnWhenStale(watch, subject);
   const onCurrent = (isCurrent: boolean): void => {

@@ -58,8 +58,7 @@ export class Excerpts {
   }
 
   of({ prefix, texts }: LayerTexts): LayerTexts {
-    const excerpt = this.#known.get(texts) ?? this.#cut(prefix, texts);
-    this.#known.set(texts, excerpt);
+    const excerpt = this.#known.getOrInsertComputed(texts, () => this.#cut(prefix, texts));
     return { prefix, texts: excerpt };
   }
 

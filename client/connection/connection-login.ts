@@ -37,9 +37,7 @@ class Passwords {
 
   /** All links of a client share this, since it may reconnect between the two steps. */
   static of(login: Login): Passwords {
-    const passwords = Passwords.#byLogin.get(login) ?? new Passwords(login);
-    Passwords.#byLogin.set(login, passwords);
-    return passwords;
+    return Passwords.#byLogin.getOrInsertComputed(login, () => new Passwords(login));
   }
 
   constructor(login: Login) {

@@ -77,7 +77,7 @@ export class ConnectionMonitor {
 function createDebugLogger(clock: Clock): ((line: string) => void) | undefined {
   const patterns = (readOptionalVariable('DEBUG') ?? '').split(/[\s,]+/).filter(pattern => pattern !== '');
   const matchesNamespace = (pattern: string) => {
-    const parts = pattern.split('*').map(part => part.replace(/[^\w:-]/g, '\\$&'));
+    const parts = pattern.split('*').map(RegExp.escape);
     return new RegExp(`^${parts.join('.*')}$`).test(DEBUG_NAMESPACE);
   };
   const isEnabled =

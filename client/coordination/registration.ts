@@ -193,8 +193,7 @@ export class Registration {
 
   set #siblings(siblings: readonly Registration[]) {
     const { closing } = this.#context;
-    const byKey = registrationsByClient.get(closing) ?? new Map();
-    registrationsByClient.set(closing, byKey);
+    const byKey = registrationsByClient.getOrInsert(closing, new Map());
     if (siblings.length === 0) byKey.delete(this.#context.absoluteKey(this.key));
     else byKey.set(this.#context.absoluteKey(this.key), siblings);
   }

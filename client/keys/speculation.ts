@@ -70,10 +70,7 @@ export class SpeculativeReads {
   }
 
   #joinChain(key: string): ChainLink {
-    let pass: ChainLink['pass'] = () => {};
-    const valueAfterAttempt = new Promise<ExpectedValue>(resolve => {
-      pass = resolve;
-    });
+    const { promise: valueAfterAttempt, resolve: pass } = Promise.withResolvers<ExpectedValue>();
     const existing = this.#chains.get(key);
     const link = {
       chain: existing ?? { last: valueAfterAttempt },

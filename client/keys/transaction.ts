@@ -117,9 +117,7 @@ export async function transaction<T>(
 const speculations = new WeakMap<ClientContext, Speculation>();
 
 function speculationOf(context: ClientContext): Speculation {
-  const speculation = speculations.get(context) ?? new Speculation();
-  speculations.set(context, speculation);
-  return speculation;
+  return speculations.getOrInsertComputed(context, () => new Speculation());
 }
 
 /**
@@ -242,11 +240,7 @@ class Attempt implements Transaction {
   }
 
   async #readStored(key: string): Promise<string | null> {
-    let pendingRead = this.#readPromises.get(key);
-    if (pendingRead === undefined) {
-      pendingRead = this.#fetchKey(key);
-      this.#readPromises.set(key, pendingRead);
-    }
+    const pendingRead = this.#readPromises.getOrInsertComputed(key, () => this.#fetchKey(key));
     this.#pendingReads += 1;
     try {
       const read = await pendingRead;

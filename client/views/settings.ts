@@ -143,8 +143,7 @@ export function settings<Values extends object>(
 
   const namesByPath = new Map<string, string[]>();
   for (const name of readers.keys())
-    for (const path of [name, trimName(name)])
-      namesByPath.set(path, [...(namesByPath.get(path) ?? []), name]);
+    for (const path of [name, trimName(name)]) namesByPath.getOrInsert(path, []).push(name);
 
   /** The settings that these keys may affect. */
   function readersOf(keys: readonly string[], some: readonly Layer[]): ReadonlyMap<string, SettingReader> {

@@ -188,8 +188,7 @@ export function outlinesIn(textOf: (key: string) => string | null | undefined): 
     const text = textOf(outlineKeyOf(directory));
     // A directory without an outline gets no entry, since a large prefix has very many of those.
     if (typeof text !== 'string') return undefined;
-    const outline = byText.get(text) ?? parseOutline(text);
-    byText.set(text, outline);
+    const outline = byText.getOrInsertComputed(text, () => parseOutline(text));
     parsed.set(directory, outline);
     return outline;
   };

@@ -23,8 +23,7 @@ export function describeFindings(findings: Iterable<Finding>, audience: Audience
   const groups = new Map<string, { readonly first: Finding; readonly keys: Set<string> }>();
   for (const finding of findings) {
     const kind = kindOf(finding);
-    const group = groups.get(kind) ?? { first: finding, keys: new Set() };
-    groups.set(kind, group);
+    const group = groups.getOrInsertComputed(kind, () => ({ first: finding, keys: new Set() }));
     for (const key of finding.keys) group.keys.add(key);
   }
   return [...groups.values()].map(({ first, keys }) => {

@@ -226,7 +226,7 @@ function* describeWrites(writes: readonly Writes[]): Generator<string> {
         yield `${id} appends ${describeRange(first, log.last)}${describeContents(log, first)}`;
       else if (first <= log.last) stored = describeRange(first, log.last);
     }
-    if (stored !== undefined) storers.set(stored, [...(storers.get(stored) ?? []), id]);
+    if (stored !== undefined) storers.getOrInsert(stored, []).push(id);
   }
   const verbs = writes.some(({ after }) => after.log !== undefined)
     ? ['stores', 'store']

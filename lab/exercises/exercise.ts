@@ -1,12 +1,11 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import type { Mutant } from '../../sim/mutants/mutant.ts';
 import { MUTANTS } from '../../sim/mutants/mutants.ts';
 import { applyPatch } from '../../sim/mutants/variants.ts';
 import { type MethodTask, ruleComment, withoutMethods } from './chapter.ts';
 
-export const PROJECT_ROOT = fileURLToPath(new URL('../..', import.meta.url));
+export const PROJECT_ROOT = join(import.meta.dirname, '../../');
 
 /** Tests that judge an exercise: all tests of a file, or some of them, or a scenario of the simulator. */
 export type TestSelection =

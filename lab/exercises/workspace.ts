@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { RULE_MARKER } from './chapter.ts';
@@ -134,7 +134,7 @@ function keepAsOld(file: string): void {
 }
 
 function hashOf(exercise: Exercise): string {
-  return createHash('sha256').update(sourceOf(exercise)).digest('hex').slice(0, 16);
+  return hash('sha256', sourceOf(exercise)).slice(0, 16);
 }
 
 /** The tsconfig.json for the learner's editor: the project's settings, without output. */

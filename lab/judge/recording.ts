@@ -61,8 +61,7 @@ export class Recording {
   }
 
   addOutput(node: string, text: string): void {
-    const output = this.#output.get(node) ?? { chunks: [], length: 0 };
-    this.#output.set(node, output);
+    const output = this.#output.getOrInsertComputed(node, () => ({ chunks: [], length: 0 }));
     output.chunks.push({ at: this.now, text });
     output.length += text.length;
     while (output.length > MAX_OUTPUT_LENGTH) output.length -= output.chunks.shift()?.text.length ?? 0;

@@ -1,8 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 
-const STAGES_DIRECTORY = fileURLToPath(new URL('../../stages/', import.meta.url));
+const STAGES_DIRECTORY = join(import.meta.dirname, '../../stages/');
 
 /** The stages whose server.ts runs as a cluster. */
 export const CLUSTER_STAGES: readonly number[] = [2, 3, 4, 5, 6, 7, 8];

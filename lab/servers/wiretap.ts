@@ -1,5 +1,5 @@
 /** Reads the messages between small servers from the bytes that pass through the switchboard. */
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import protobuf from 'protobufjs';
 import split2 from 'split2';
 import type { TunnelEnds } from '../cluster/switchboard.ts';
@@ -39,7 +39,7 @@ function parseMessage(line: string): PeerMessage | undefined {
   }
 }
 
-const SCHEMA = fileURLToPath(new URL('../../stages/3-protobuf/peers.proto', import.meta.url));
+const SCHEMA = join(import.meta.dirname, '../../stages/3-protobuf/peers.proto');
 
 /** RFC 9113 §3.4 and §4.1. A frame's header starts with its length in three bytes, and its type. */
 const HTTP2_PREFACE_BYTES = 24;

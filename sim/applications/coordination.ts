@@ -37,14 +37,13 @@ export function coordinationWorkloads(): Record<string, Workload> {
     },
     once(application, signal) {
       const id = String(Math.floor(application.run.now / JOB_PERIOD_MS));
-      const job = jobs.get(id) ?? {
+      const job = jobs.getOrInsertComputed(id, () => ({
         id,
         holders: new Holders(`/locks/once/job/${id}/`),
         starts: 0,
         stops: 0,
         callers: [],
-      };
-      jobs.set(id, job);
+      }));
       return runOnce(application, signal, job);
     },
     keep: repeatJob,

@@ -43,8 +43,7 @@ export function keyWorkloads(): Record<string, Workload> {
     },
     async add(application) {
       const { client, run, name } = application;
-      const counter = counters.get(application) ?? { min: 0, max: 0 };
-      counters.set(application, counter);
+      const counter = counters.getOrInsertComputed(application, () => ({ min: 0, max: 0 }));
       const { min } = counter;
       counter.max += 1;
       const { value } = await client.add(`/counters/${name}`).catch((error: ClientError) => {

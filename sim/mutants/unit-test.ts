@@ -1,4 +1,4 @@
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import Mocha from 'mocha';
 
 /** A test: the path of its file in the project, and its title. */
@@ -12,7 +12,7 @@ export async function runUnitTest({ file, title }: UnitTest): Promise<string | u
   process.env.RAFTLINE_TEST = 'all'; // a long test is declared only then
   // With a timeout, a slow machine would count as a kill. `TaskWorker` ends a test that hangs.
   const mocha = new Mocha({ fgrep: title, timeout: 0, reporter: Mocha.reporters.Base });
-  mocha.addFile(fileURLToPath(new URL(`../../${file}`, import.meta.url)));
+  mocha.addFile(join(import.meta.dirname, `../../${file}`));
   await mocha.loadFilesAsync();
   return new Promise((resolve, reject) => {
     let failureMessage: string | undefined;

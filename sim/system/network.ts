@@ -63,9 +63,7 @@ export class SimNetwork {
   /** One direction between two machines. */
   path(from: string, to: string): NetworkPath {
     const name = `${from} ${to}`;
-    const path = this.#paths.get(name) ?? new NetworkPath(this.#timeline, this.#rng.fork());
-    this.#paths.set(name, path);
-    return path;
+    return this.#paths.getOrInsertComputed(name, () => new NetworkPath(this.#timeline, this.#rng.fork()));
   }
 
   /** Holds back everything from one machine to another until `heal`, as TCP's retransmissions would. */

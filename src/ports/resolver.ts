@@ -49,9 +49,7 @@ export class Resolver {
 
   static of(host: Host): Resolver {
     if (host.resolver !== undefined) return host.resolver;
-    const resolver = Resolver.#byNetwork.get(host.network) ?? new Resolver(new Lookups(host));
-    Resolver.#byNetwork.set(host.network, resolver);
-    return resolver;
+    return Resolver.#byNetwork.getOrInsertComputed(host.network, () => new Resolver(new Lookups(host)));
   }
 
   /**

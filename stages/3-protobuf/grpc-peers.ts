@@ -4,7 +4,7 @@
  */
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import * as grpc from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
@@ -19,7 +19,7 @@ import { decode } from './decode.ts';
 
 const debug = createDebug('raftline:peers');
 
-const SCHEMA = fileURLToPath(new URL('peers.proto', import.meta.url));
+const SCHEMA = join(import.meta.dirname, 'peers.proto');
 const PeerClient = grpc.loadPackageDefinition(loadSync(SCHEMA)).Peer as grpc.ServiceClientConstructor;
 const DELIVER = PeerClient.service.Deliver as grpc.MethodDefinition<ProtobufMessage, object>;
 const MESSAGE_TYPE = protobuf.loadSync(SCHEMA).lookupType('Message');

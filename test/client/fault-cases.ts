@@ -36,10 +36,7 @@ function repeatPastFault(
   times: number,
   work: (iteration: number) => Promise<unknown>,
 ) {
-  let signalStarted = () => {};
-  const started = new Promise<void>(resolve => {
-    signalStarted = resolve;
-  });
+  const { promise: started, resolve: signalStarted } = Promise.withResolvers<void>();
   const done = (async () => {
     for (let iteration = 0, remaining = times; remaining > 0; iteration += 1) {
       await work(iteration);

@@ -4,7 +4,6 @@ import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { mock } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { type Client, connect } from '../../client/client.ts';
 import { startStore, type TestStore } from '../../client/testing.ts';
@@ -16,7 +15,7 @@ import { collectProcessWarnings } from '../shared/warnings.ts';
 /** The environment variable that sets the temporary directory. */
 const TEMP_DIR_VARIABLE = process.platform === 'win32' ? 'TEMP' : 'TMPDIR';
 const MODULE = new URL('../../client/testing.ts', import.meta.url).href;
-const ROOT = fileURLToPath(new URL('../../', import.meta.url));
+const ROOT = join(import.meta.dirname, '../../');
 
 describe('startStore: a store for application tests', function () {
   this.timeout(90_000).slow(10_000);

@@ -5,7 +5,6 @@ import { request as httpsRequest } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { poll } from '../../lab/cluster/poll.ts';
 import { Security } from '../../server/net/security.ts';
@@ -23,7 +22,7 @@ import { startNode } from '../shared/nodes.ts';
 import { PROGRAM, raftline } from '../shared/program.ts';
 import { skip } from '../shared/skip.ts';
 
-const RULES = fileURLToPath(new URL('../../examples/alerts.yaml', import.meta.url));
+const RULES = join(import.meta.dirname, '../../examples/alerts.yaml');
 const LOOPBACK_ANY_PORT = { host: '127.0.0.1', port: 0 };
 /** How many hours the rules are evaluated on constant metrics. This exceeds the longest `for` of any rule. */
 const HOURS = 3;

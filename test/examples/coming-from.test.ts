@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { type Client, connect } from '../../client/client.ts';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
@@ -15,7 +14,7 @@ import { PROGRAM } from '../shared/program.ts';
 import { collect } from '../shared/scripted-server.ts';
 import { skip } from '../shared/skip.ts';
 
-const PAGE = fileURLToPath(new URL('../../docs/guides/migration.md', import.meta.url));
+const PAGE = join(import.meta.dirname, '../../docs/guides/migration.md');
 
 /** A command that runs until Ctrl-C. */
 const LONG_RUNNING_COMMAND = /^(raftline|etcdctl) (watch|elect|register)\b/;

@@ -2,7 +2,6 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { parseAllDocuments } from 'yaml';
 import { serve } from '../../cli/commands/nodes/serve.ts';
@@ -12,7 +11,7 @@ import { startNode } from '../shared/nodes.ts';
 import { skip } from '../shared/skip.ts';
 import { Runbook, readProjectFile } from './runbooks/runbook.ts';
 
-const directory = fileURLToPath(new URL('../../examples/', import.meta.url));
+const directory = join(import.meta.dirname, '../../examples/');
 const read = (file: string) => readFileSync(join(directory, file), 'utf8');
 
 describe('the files for deploying a node', () => {

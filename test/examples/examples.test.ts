@@ -2,13 +2,12 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { long, RUNS_LONG_TESTS, sample, slow } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
-const directory = fileURLToPath(new URL('../../examples/', import.meta.url));
+const directory = join(import.meta.dirname, '../../examples/');
 
 /** The expected output of each example, line by line. */
 const EXAMPLES: Readonly<Record<string, readonly (string | RegExp)[]>> = {

@@ -2,13 +2,12 @@ import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../client/client.ts';
 import { startStore, type TestStore } from '../../client/testing.ts';
 import { long } from '../shared/long.ts';
 
-const root = fileURLToPath(new URL('../../', import.meta.url));
+const root = join(import.meta.dirname, '../../');
 
 /** The JavaScript examples of a page, or of one of its sections. Those without imports assume a connected `client`. */
 function programsOf(page: string, heading?: string): string[] {

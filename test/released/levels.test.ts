@@ -1,9 +1,9 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { COMMAND_LEVELS } from '../../server/state/command-levels.ts';
 
-const directory = fileURLToPath(new URL('../../test/released/', import.meta.url));
+const directory = join(import.meta.dirname, '../../test/released/');
 
 const releases = readdirSync(directory).filter(name => existsSync(`${directory}${name}/levels.json`));
 

@@ -9,7 +9,7 @@
  */
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { pathToFileURL } from 'node:url';
 import { contentOf, fill, run, startNewCluster, withClient, withTempDirectory } from './release.ts';
 
 const [directory, name, ...added] = process.argv.slice(2);
@@ -18,7 +18,7 @@ if (directory === undefined || name === undefined) {
   process.exit(2);
 }
 const clone = resolve(directory);
-const release = fileURLToPath(new URL(`../../test/released/${name}/`, import.meta.url));
+const release = join(import.meta.dirname, `../../test/released/${name}/`);
 const { bin } = JSON.parse(readFileSync(join(clone, 'package.json'), 'utf8'));
 const program = join(clone, bin.raftline);
 

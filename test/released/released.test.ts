@@ -1,7 +1,6 @@
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { NodeProcess } from '../../lab/cluster/node-process.ts';
 import { freeAddress } from '../../tools/shared/free-ports.ts';
@@ -11,7 +10,7 @@ import { PROGRAM, raftline } from '../shared/program.ts';
 import { protocolExamples } from '../shared/protocol-examples.ts';
 import { contentOf, run, startNewCluster, withClient, withNode, withTempDirectory } from './release.ts';
 
-const releases = fileURLToPath(new URL('../../test/released/', import.meta.url));
+const releases = join(import.meta.dirname, '../../test/released/');
 const directoriesIn = (path: string) =>
   readdirSync(path, { withFileTypes: true }).flatMap(entry => (entry.isDirectory() ? [entry.name] : []));
 

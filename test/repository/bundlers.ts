@@ -2,7 +2,6 @@ import { execFile, spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { generateKeyPair } from '../../client/age/age.ts';
@@ -13,7 +12,7 @@ import { installPackages } from '../shared/npm.ts';
 import { skip } from '../shared/skip.ts';
 import type { Archives } from './archives.ts';
 
-const root = fileURLToPath(new URL('../../', import.meta.url));
+const root = join(import.meta.dirname, '../../');
 const TOOLS = ['webpack@5.114.4', 'jest@30.5.2'];
 const OPTIONAL_PACKAGES = ['age-encryption', 'ajv', 'ajv-formats', 're2js'];
 

@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { long, slow } from '../shared/long.ts';
 
-const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+const ROOT = join(import.meta.dirname, '../../');
 /** The simulation comes first, since its time stands still while a child process lives. */
 const SAMPLES = ['misuses-simulation', 'leaves-resources', 'outlasts-timeout', 'tidy'];
 

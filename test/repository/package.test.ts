@@ -17,7 +17,6 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join, normalize } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { generateKeyPair } from '../../client/age/age.ts';
@@ -33,7 +32,7 @@ import { TestCluster } from '../shared/test-cluster.ts';
 import { Archives } from './archives.ts';
 import { testBundlers } from './bundlers.ts';
 
-const root = fileURLToPath(new URL('../../', import.meta.url));
+const root = join(import.meta.dirname, '../../');
 const INSTALLATION_GUIDE = readFileSync(join(root, 'docs/guides/installation.md'), 'utf8');
 /** The other packages that the examples and the documentation use. They are installed together to save time. */
 const EXAMPLE_DEPENDENCIES = [

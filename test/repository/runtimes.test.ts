@@ -1,14 +1,13 @@
 import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { long } from '../shared/long.ts';
 import { installPackages } from '../shared/npm.ts';
 import { makeScratchDirectory } from '../shared/scratch.ts';
 import { skip } from '../shared/skip.ts';
 
-const root = fileURLToPath(new URL('../../', import.meta.url));
+const root = join(import.meta.dirname, '../../');
 /** Uses what differs most between runtimes: sockets, timers, child processes and the end of the process. */
 const PROGRAM = `import { execFileSync } from 'node:child_process';
 import { connect } from './dist/client/client.js';

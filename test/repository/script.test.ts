@@ -15,7 +15,6 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify, stripVTControlCharacters } from 'node:util';
 import { expect } from 'chai';
 import { eventually } from '../shared/cluster.ts';
@@ -23,7 +22,7 @@ import { full, long, slow } from '../shared/long.ts';
 import { isAlive } from '../shared/program.ts';
 import { skipWithoutProc } from '../shared/skip.ts';
 
-const root = fileURLToPath(new URL('../../', import.meta.url));
+const root = join(import.meta.dirname, '../../');
 const BUILD_MESSAGE = /building the library/;
 
 /** A run of tools/build/raftline.mjs in a scratch project with a few sources and this clone's packages. */

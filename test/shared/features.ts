@@ -1,5 +1,5 @@
 import { writeFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import type { Client } from '../../client/client.ts';
 import { SnapshotSource } from '../../server/disk/snapshot-format.ts';
@@ -23,7 +23,7 @@ export const PASSWORD = 'battery staple';
 
 /** The path of a file that a release has written. */
 export function recordingOf(release: string, name: string): string {
-  return fileURLToPath(new URL(`../../test/released/${release}/${name}`, import.meta.url));
+  return join(import.meta.dirname, `../../test/released/${release}/${name}`);
 }
 
 export function clientAs(cluster: TestCluster, user: string): Client {

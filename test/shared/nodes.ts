@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { findStage } from '../../lab/cluster/cluster.ts';
 import type { NodeOptions, RunningNode } from '../../server/node/options.ts';
 import { type HostedNodeOptions, startHostedNode } from '../../sim/system/node.ts';
@@ -81,7 +81,7 @@ export async function forkNode(
   options: TestOptions = {},
   descriptors?: number,
 ): Promise<ForkedNode> {
-  const script = fileURLToPath(new URL('node-process.ts', import.meta.url));
+  const script = join(import.meta.dirname, 'node-process.ts');
   const ulimitPrefix =
     descriptors === undefined ? [] : ['/bin/sh', '-c', `ulimit -n ${descriptors} && exec "$0" "$@"`];
   const command = [process.execPath, '--expose-gc', script, String(stage), JSON.stringify(options)];

@@ -1,6 +1,5 @@
 import { writeFileSync } from 'node:fs';
-import { relative, sep } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join, relative, sep } from 'node:path';
 import Mocha, { type Hook, type MochaOptions, type Runner, type Suite, type Test } from 'mocha';
 import { breaksRule, describeBrokenRule, type Failure, mostBasicFirst } from './broken-rule.ts';
 import { cpuTimeIn } from './cpu-time.ts';
@@ -8,7 +7,7 @@ import { RUNS_LONG_TESTS } from './long.ts';
 
 const { Base } = Mocha.reporters;
 const EVENTS = Mocha.Runner.constants;
-const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+const ROOT = join(import.meta.dirname, '../../');
 /** How many failures a run of a whole stage prints with their stack traces. */
 const MAX_DETAILED_FAILURES = 3;
 /** How many of its most expensive files a run lists at its end. */

@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { long } from '../shared/long.ts';
 
-const MAIN = fileURLToPath(new URL('../../sim/main.ts', import.meta.url));
+const MAIN = join(import.meta.dirname, '../../sim/main.ts');
 
 long.describe('the command line of the simulator', () => {
   for (const [flag, value, message] of [

@@ -1,4 +1,4 @@
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { CLIENT_FLAGS, type Command, MESSAGE_FLAG } from '../../cli/program/command-spec.ts';
 import { Client } from '../../client/client.ts';
@@ -12,7 +12,7 @@ import { slow } from '../shared/long.ts';
 describe('the reference generator', () => {
   let page: string[];
   before(() => {
-    page = clientApiPage(fileURLToPath(new URL('../../dist/client', import.meta.url)));
+    page = clientApiPage(join(import.meta.dirname, '../../dist/client'));
   });
 
   it('the client API reference has a section for each member of the client', () => {

@@ -13,13 +13,12 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { freeAddresses } from '../../tools/shared/free-ports.ts';
 import { long } from '../shared/long.ts';
 import { skip } from '../shared/skip.ts';
 
-const CLUSTER = fileURLToPath(new URL('cluster.ts', import.meta.url));
+const CLUSTER = join(import.meta.dirname, 'cluster.ts');
 
 /** The libraries of Wine, where Debian installs them. */
 const LIBRARIES = '/usr/lib/x86_64-linux-gnu/wine/x86_64-windows';

@@ -10,7 +10,6 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { spread } from './measure.ts';
 
 /** Names of file systems, by the number that statfs(2) gives them. */
@@ -33,7 +32,7 @@ const SYNC_SAMPLES = 50;
  * Creates a data directory that is removed when this process exits. By default it is inside the project, because the
  * system's temporary directory may be in memory.
  */
-export function makeDirectory(parent = fileURLToPath(new URL('../../.raftline', import.meta.url))): string {
+export function makeDirectory(parent = join(import.meta.dirname, '../../.raftline')): string {
   mkdirSync(parent, { recursive: true });
   const directory = mkdtempSync(join(parent, 'bench-'));
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }));

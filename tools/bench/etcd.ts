@@ -1,7 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { until } from '../../lab/cluster/poll.ts';
 import { freePorts } from '../shared/free-ports.ts';
 import { Daemon, type RunningSubject } from './processes.ts';
@@ -41,7 +40,7 @@ function etcdAt(program: string, hasGoClient: boolean): Etcd | undefined {
   return status === 0 && version !== undefined ? { program, version, hasGoClient } : undefined;
 }
 
-const goOutput = (name: string) => fileURLToPath(new URL(`../../.raftline/go/${name}`, import.meta.url));
+const goOutput = (name: string) => join(import.meta.dirname, `../../.raftline/go/${name}`);
 
 export const ETCD_LOAD_PROGRAM = goOutput('etcd-load');
 
@@ -54,7 +53,7 @@ export function buildWithGo(moduleDir: string, source: string, name: string): st
   if (spawnSync('go', ['version']).status !== 0) return undefined;
   if (!existsSync(program))
     console.error(`building ${name} with Go: this happens once, and can take minutes`);
-  const cwd = fileURLToPath(new URL(`../../${moduleDir}`, import.meta.url));
+  const cwd = join(import.meta.dirname, `../../${moduleDir}`);
   const built = spawnSync('go', ['build', '-o', program, source], { cwd, encoding: 'utf8' });
   if (built.status === 0) return program;
   console.error(`Go cannot build ${name}, so the benchmark runs without it: ${built.stderr}`);

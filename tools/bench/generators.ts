@@ -1,7 +1,7 @@
 import { type ChildProcess, fork, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
 import { ETCD_LOAD_PROGRAM } from './etcd.ts';
 import type {
   ClientKind,
@@ -61,7 +61,7 @@ export class LoadGenerators {
     if (existing !== undefined) return existing;
     const child = GO_CLIENT_KINDS.some(kind => kind === clientKind)
       ? startGo()
-      : fork(fileURLToPath(new URL('load.ts', import.meta.url)));
+      : fork(join(import.meta.dirname, 'load.ts'));
     this.#processes.set(clientKind, child);
     return child;
   }

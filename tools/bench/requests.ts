@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 
 /** The operation that a caller repeats, cycling through the keys. */
 export type Operation = 'get' | 'set';
@@ -30,7 +30,7 @@ const DELETED_KEY_COUNT = 8_192;
 /** Request lines of equal length, in pairs that create a key and delete it. The names are in no order, like those of locks. */
 export function deletionLines(size: number): string[] {
   return Array.from({ length: DELETED_KEY_COUNT }, (_, n) => {
-    const key = `/bench/deleted/${createHash('sha256').update(String(n)).digest('hex').slice(0, 16)}`;
+    const key = `/bench/deleted/${hash('sha256', String(n)).slice(0, 16)}`;
     const set = JSON.stringify({ op: 'set', key, value: valueOfSize(size) });
     return [set, JSON.stringify({ op: 'remove', key }).padEnd(set.length)];
   }).flat();

@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { type Client, connect } from '../../client/client.ts';
 import { until } from '../../lab/cluster/poll.ts';
 import { parseAddress } from '../../src/wire/address.ts';
@@ -30,7 +30,7 @@ class Node {
   }
 
   async start(): Promise<void> {
-    const script = fileURLToPath(new URL('scale-node.ts', import.meta.url));
+    const script = join(import.meta.dirname, 'scale-node.ts');
     const execArgv = ['--expose-gc', '--max-old-space-size=4096'];
     this.#child = fork(script, ['7', JSON.stringify(this.#options)], { execArgv });
     const [address] = await once(this.#child, 'message');

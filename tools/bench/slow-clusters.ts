@@ -3,7 +3,6 @@ import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { until } from '../../lab/cluster/poll.ts';
 import { parseAddress } from '../../src/wire/address.ts';
 import { freeAddresses } from '../shared/free-ports.ts';
@@ -82,7 +81,7 @@ export function slowEtcd({ program, hasGoClient }: Etcd): SlowServer {
 
 /** Compiles slow-fsync.c into a directory, and returns the program's path. Throws if this machine cannot run it. */
 export function buildSlowFsync(directory: string): string {
-  const source = fileURLToPath(new URL('../../tools/bench/slow-fsync.c', import.meta.url));
+  const source = join(import.meta.dirname, '../../tools/bench/slow-fsync.c');
   const program = join(directory, 'slow-fsync');
   const run = (command: string, ...args: string[]): void => {
     const { status, error, stderr } = spawnSync(command, args, { encoding: 'utf8' });

@@ -1,6 +1,5 @@
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { type Client, connect } from '../../client/client.ts';
 import { Cluster, type ClusterOptions } from '../../lab/cluster/cluster.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
@@ -19,7 +18,7 @@ export function echo(size: number): Subject {
   return {
     name: 'echo',
     start: async () => {
-      const script = fileURLToPath(new URL('echo.ts', import.meta.url));
+      const script = join(import.meta.dirname, 'echo.ts');
       const { child, line: address } = await startProcess(process.execPath, [script, String(size)]);
       return { address, pids: [child.pid ?? 0], stop: () => stopProcess(child) };
     },

@@ -101,8 +101,7 @@ export class AvailabilityMonitor {
 
   #probe(): void {
     for (const address of this.#addresses()) {
-      const connection = this.#connections.get(address) ?? new NodeConnection(address);
-      this.#connections.set(address, connection);
+      const connection = this.#connections.getOrInsertComputed(address, () => new NodeConnection(address));
       if (!connection.isBusy) this.#sendProbe(connection, address);
     }
   }

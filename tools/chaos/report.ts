@@ -39,7 +39,7 @@ function outcomeRows(outcomes: Readonly<Record<string, number>>): string[][] {
   const rows = new Map<string, string[]>();
   for (const [name, count] of Object.entries(outcomes)) {
     const [op = '', outcome] = name.split(' ');
-    rows.set(op, [...(rows.get(op) ?? []), `${outcome} ${count}`]);
+    rows.getOrInsert(op, []).push(`${outcome} ${count}`);
   }
   return [...rows].map(([op, counts]) => [op, counts.join(', ')]);
 }

@@ -100,12 +100,7 @@ export class UnsyncedTracker {
 
   /** Bytes from before this process count as durable, because a node syncs its files when it starts. */
   #tailOf(path: string, position: number): Tail {
-    let tail = this.#tails.get(path);
-    if (tail === undefined) {
-      tail = { durable: position, written: position };
-      this.#tails.set(path, tail);
-    }
-    return tail;
+    return this.#tails.getOrInsertComputed(path, () => ({ durable: position, written: position }));
   }
 }
 

@@ -19,11 +19,7 @@ export class Verdicts {
 
   /** Records the result of a check, and returns it. `message` describes the failure. */
   check(name: string, holds: boolean, message: string): boolean {
-    let check = this.#checks.get(name);
-    if (check === undefined) {
-      check = { times: 0, failed: 0, failures: [] };
-      this.#checks.set(name, check);
-    }
+    const check = this.#checks.getOrInsertComputed(name, () => ({ times: 0, failed: 0, failures: [] }));
     check.times += 1;
     if (holds) return true;
     check.failed += 1;

@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { fileURLToPath } from 'node:url';
 import { tryKill } from '../../cli/program/child-command.ts';
 import { buildWithGo, type Etcd } from '../bench/etcd.ts';
 import type { Server, ServerRequirements } from './servers.ts';
@@ -59,7 +58,7 @@ export function buildGoProgram(source: string, name: string, module = 'clients')
 
 /** Finds a directory with all of these programs: on PATH, or else installed once from conda-forge with micromamba. */
 export function findPrograms(name: string, programs: readonly string[], packages: readonly string[]): string {
-  const home = fileURLToPath(new URL(`../../.raftline/${name}`, import.meta.url));
+  const home = join(import.meta.dirname, `../../.raftline/${name}`);
   const directories = [join(home, 'bin'), ...(process.env.PATH ?? '').split(':')];
   const find = () =>
     directories.find(directory => programs.every(program => existsSync(join(directory, program))));

@@ -1,8 +1,8 @@
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import { type Judge, requireProgram, runForLines } from './compat-case.ts';
 
-const GO_MODULE = fileURLToPath(new URL('../../tools/compat/k8s-storage', import.meta.url));
+const GO_MODULE = join(import.meta.dirname, '../../tools/compat/k8s-storage');
 const PACKAGE = 'k8s.io/apiserver/pkg/storage/etcd3';
 /** Includes the first build, which compiles much of Kubernetes. */
 const TIMEOUT_MS = 3_600_000;

@@ -1,7 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { until } from '../../lab/cluster/poll.ts';
 import { Daemon } from '../bench/processes.ts';
 import { freePorts } from '../shared/free-ports.ts';
@@ -46,9 +45,7 @@ const DEPLOYMENT = {
 };
 
 /** Our example manifest for running raftline on Kubernetes. */
-export const RAFTLINE_MANIFEST = fileURLToPath(
-  new URL('../../examples/deploy/kubernetes.yaml', import.meta.url),
-);
+export const RAFTLINE_MANIFEST = join(import.meta.dirname, '../../examples/deploy/kubernetes.yaml');
 
 /** Kubernetes stores events with a lease, so this event expires. */
 const EVENT = {

@@ -1,7 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { chownSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { until } from '../../lab/cluster/poll.ts';
 import { Daemon } from '../bench/processes.ts';
 import { freePorts } from '../shared/free-ports.ts';
@@ -192,7 +191,7 @@ function findPostgres(): string {
 
 /** Installs Patroni in a virtual environment, once. Returns its bin directory. */
 function installPatroni(): string {
-  const home = fileURLToPath(new URL('../../.raftline/patroni', import.meta.url));
+  const home = join(import.meta.dirname, '../../.raftline/patroni');
   const binDir = join(home, 'bin');
   if (existsSync(join(binDir, 'patroni'))) return binDir;
   console.error('installing Patroni with pip, once: this can take a minute');

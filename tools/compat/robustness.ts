@@ -1,7 +1,6 @@
 import { once } from 'node:events';
 import { appendFileSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import type { Cluster } from '../../lab/cluster/cluster.ts';
 import { until } from '../../lab/cluster/poll.ts';
@@ -21,7 +20,7 @@ const RECOVERY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 200;
 const POLL_TIMEOUT_MS = 2_000;
 const VALIDATION_TIMEOUT_MS = 600_000;
-const FAILED_RUNS_DIR = fileURLToPath(new URL('../../.raftline/failed-histories', import.meta.url));
+const FAILED_RUNS_DIR = join(import.meta.dirname, '../../.raftline/failed-histories');
 
 /** The contents of verdict.json, which the Go program writes. */
 interface RunResult {

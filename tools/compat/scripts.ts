@@ -1,5 +1,4 @@
-import { dirname } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { dirname, join } from 'node:path';
 import { buildGoProgram, type CompatCase, requireProgram, runForLines } from './compat-case.ts';
 
 const SCRIPT_TIMEOUT_MS = 300_000;
@@ -32,7 +31,7 @@ export const apisix: CompatCase = {
 
 /** Runs a shell script from this directory, and resolves with its normalized output. */
 export async function runScript(name: string, env: Readonly<Record<string, string>>): Promise<string[]> {
-  const path = fileURLToPath(new URL(`../../tools/compat/${name}`, import.meta.url));
+  const path = join(import.meta.dirname, `../../tools/compat/${name}`);
   return (await runForLines('sh', [path], { env, timeout: SCRIPT_TIMEOUT_MS })).map(normalizeLine);
 }
 

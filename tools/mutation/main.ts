@@ -1,5 +1,5 @@
 /** `npm run mutate`: measures how many injected one-line bugs the tests detect. README.md describes the method. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join, relative } from 'node:path';
@@ -75,9 +75,7 @@ function select(target: Target, allMutants: readonly SourceMutant[], options: Op
   return mutants
     .map(mutant => ({
       mutant,
-      rank: createHash('sha256')
-        .update(`${options.seed} ${keyOf(mutant)}`)
-        .digest(),
+      rank: hash('sha256', `${options.seed} ${keyOf(mutant)}`, 'buffer'),
     }))
     .sort((a, b) => a.rank.compare(b.rank))
     .slice(0, options.sample)

@@ -3,7 +3,6 @@ import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'no
 import { SourceMap } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join, sep } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { transformSync } from 'esbuild';
 import { linesToWrite } from '../../lab/exercises/chapter.ts';
 import { sourceOf } from '../../lab/exercises/exercise.ts';
@@ -11,7 +10,7 @@ import { instrument } from './instrument.ts';
 import type { Target } from './targets.ts';
 import type { ThreadOptions } from './test-thread.ts';
 
-export const ROOT = fileURLToPath(new URL('../../', import.meta.url));
+export const ROOT = join(import.meta.dirname, '../../');
 
 const DIRECTORIES = ['src', 'stages', 'config', 'server', 'sim', 'client', 'cli', 'lab', 'bin', 'test'];
 

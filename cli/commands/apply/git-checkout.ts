@@ -151,9 +151,7 @@ export class GitCheckout implements Checkout, GitHistory {
 
   #query(args: readonly string[], statuses?: readonly number[]): GitResult {
     const key = args.join('\0');
-    const result = this.#results.get(key) ?? runGit(this.#root, args, statuses);
-    this.#results.set(key, result);
-    return result;
+    return this.#results.getOrInsertComputed(key, () => runGit(this.#root, args, statuses));
   }
 }
 

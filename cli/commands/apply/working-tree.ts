@@ -2,7 +2,7 @@
  * Decides whether a version of a file is a working tree's own, although its history lacks it: the version was there, and
  * the reflog shows only commits since. That covers a further edit, and `commit --amend`.
  */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { SEEN, UNSEEN } from '../../../client/tooling/apply/file-versions.ts';
 import type {
@@ -47,7 +47,7 @@ export class WorkingTree {
   localIdOf(text: string): string {
     const { root } = this.#repository;
     const identity = JSON.stringify([root, statSync(root).ino, text]);
-    return createHash('sha256').update(identity).digest('hex').slice(0, LOCAL_ID_CHARS);
+    return hash('sha256', identity).slice(0, LOCAL_ID_CHARS);
   }
 
   reflogId(): string | undefined {

@@ -1,4 +1,4 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { hash, randomBytes } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { basename } from 'node:path';
 import {
@@ -270,5 +270,5 @@ function rewriteAsSoleMember(
 
 /** A new, unique id for the cluster that replaces the old one. */
 function successorClusterId({ node, cluster }: DirectoryIdentity): string {
-  return createHash('sha256').update(`${cluster} survived by ${node}`).digest('hex').slice(0, 16);
+  return hash('sha256', `${cluster} survived by ${node}`).slice(0, 16);
 }

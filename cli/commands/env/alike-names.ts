@@ -23,9 +23,7 @@ export function findRespelled(
     const words = wordsOf(pathOf(value));
     // A name of single words has one variable in any spelling.
     if (!words.includes('_')) continue;
-    const group = groups.get(words) ?? [];
-    groups.set(words, group);
-    group.push(value);
+    groups.getOrInsert(words, []).push(value);
   }
   // A layer that has two spellings means two settings.
   const isSecondSetting = (value: LayerValue, previous: LayerValue | undefined): boolean =>

@@ -84,9 +84,7 @@ const TYPES = {
 export function findingsOfHidden(hidden: readonly HiddenKey[]): PlanFinding[] {
   const groups = new Map<string, string[]>();
   for (const { key, hiddenBy } of hidden) {
-    const keys = groups.get(hiddenBy) ?? [];
-    groups.set(hiddenBy, keys);
-    keys.push(key);
+    groups.getOrInsert(hiddenBy, []).push(key);
   }
   const named = [...groups].slice(0, MAX_HIDING_KEYS);
   const findings = named.map(([hiddenBy, keys]): PlanFinding => ({ code: 'hidden', keys, hiddenBy }));

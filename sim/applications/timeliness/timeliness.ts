@@ -76,10 +76,7 @@ async function play(scene: Scene, name: string, trouble: Trouble): Promise<numbe
 
   const names = victims.map(({ options: { id }, isLeader }) => (isLeader ? `the leader ${id}` : id));
   run.count(`lag: ${name}`, names.join(' and '));
-  let repair = (): void => {};
-  const end = new Promise<void>(resolve => {
-    repair = resolve;
-  });
+  const { promise: end, resolve: repair } = Promise.withResolvers<void>();
   const repaired = trouble.inflict(scene, end).then(
     () => audience.allowMoves(),
     error => run.fail(name, error),

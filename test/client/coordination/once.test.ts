@@ -23,10 +23,7 @@ describe(
     async function startWorker(name: string) {
       const client = cluster.client();
       const turns: Turn[] = [];
-      let finish = () => {};
-      const finished = new Promise<void>(resolve => {
-        finish = resolve;
-      });
+      const { promise: finished, resolve: finish } = Promise.withResolvers<void>();
       const result = client.once(name, '2027', async turn => {
         turns.push(turn);
         await finished;

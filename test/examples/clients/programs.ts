@@ -1,14 +1,13 @@
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { RUNS_FULL_TESTS } from '../../shared/long.ts';
 import { isInstalled } from '../../shared/netcats.ts';
 import { skip } from '../../shared/skip.ts';
 
-const CLIENTS = fileURLToPath(new URL('../../../examples/clients/', import.meta.url));
-export const PROGRAMS = fileURLToPath(new URL('../../../test/examples/clients/', import.meta.url));
+const CLIENTS = join(import.meta.dirname, '../../../examples/clients/');
+export const PROGRAMS = join(import.meta.dirname, '../../../test/examples/clients/');
 
 export const LANGUAGES = ['Python', 'Go'] as const;
 export type Language = (typeof LANGUAGES)[number];

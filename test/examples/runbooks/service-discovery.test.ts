@@ -1,12 +1,13 @@
 /* Follows docs/guides/service-discovery.md with real processes. Only addresses, ids and directories are replaced. */
+
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import { Agent, createServer, get, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Client } from '../../../client/client.ts';
 import { restore } from '../../../server/disk/restore.ts';
@@ -20,7 +21,7 @@ import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { readProjectFile } from './runbook.ts';
 
-const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
+const ROOT = join(import.meta.dirname, '../../../');
 const IDS = ['web-1', 'web-2', 'web-3'];
 const REQUEST_INTERVAL_MS = 40;
 /** Longer than the TTL of a registration. */

@@ -3,7 +3,6 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:f
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connectionExamples } from '../../../lab/cluster/banner.ts';
 import type { LabCluster } from '../../../lab/cluster/commands.ts';
@@ -16,7 +15,7 @@ import { long, slow } from '../../shared/long.ts';
 import { isAlive, LabProgram, Program } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 
-const root = fileURLToPath(new URL('../../../', import.meta.url));
+const root = join(import.meta.dirname, '../../../');
 
 describe('raftline lab', () => {
   const started: LabProgram[] = [];

@@ -1,7 +1,6 @@
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { CHECKS } from '../../../lab/judge/checks/catalog.ts';
 import { runJudge } from '../../../lab/judge/judge.ts';
@@ -12,7 +11,7 @@ import { Program } from '../../shared/program.ts';
 import { skipWithoutProc } from '../../shared/skip.ts';
 import { useJudge } from './run-judge.ts';
 
-const FAULTY_PROGRAM = fileURLToPath(new URL('faulty-program.ts', import.meta.url));
+const FAULTY_PROGRAM = join(import.meta.dirname, 'faulty-program.ts');
 
 describe('raftline judge', function () {
   const judge = useJudge(this);

@@ -1,7 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { arePortsFree, randomFirstPort } from '../../../lab/cluster/ports.ts';
 import { CLUSTER_STAGES, serverOf } from '../../../lab/servers/programs.ts';
@@ -11,7 +10,7 @@ import { isAlive, PROGRAM } from '../../shared/program.ts';
 import { skip } from '../../shared/skip.ts';
 import { hasTerminal, CLUSTER_MAIN as MAIN, NO_TERMINAL, RunningLab } from './lab-terminal.ts';
 
-const PROJECT = fileURLToPath(new URL('../../../', import.meta.url));
+const PROJECT = join(import.meta.dirname, '../../../');
 
 const run = (args: readonly string[], input = '') =>
   spawnSync(process.execPath, args, { input, encoding: 'utf8', timeout: 50_000 });

@@ -1,14 +1,14 @@
 import { exec, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import { randomFirstPort } from '../../../lab/cluster/ports.ts';
 import { eventually } from '../../shared/cluster.ts';
 import { isInstalled } from '../../shared/netcats.ts';
 import { ProgramRun } from '../../shared/program.ts';
 
-export const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
-export const CLUSTER_MAIN = fileURLToPath(new URL('../../../lab/servers/main.ts', import.meta.url));
+export const ROOT = join(import.meta.dirname, '../../../');
+export const CLUSTER_MAIN = join(import.meta.dirname, '../../../lab/servers/main.ts');
 
 export const NO_TERMINAL = 'needs script from util-linux';
 export const hasTerminal = () => spawnSync('script', ['-qec', 'true', '/dev/null']).status === 0;

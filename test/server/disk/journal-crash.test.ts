@@ -1,7 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Entry, Vote } from '../../../src/raft/log.ts';
 import { long, RUNS_LONG_TESTS, slow } from '../../shared/long.ts';
@@ -153,7 +152,7 @@ describe(
 );
 
 describe('the journal: real processes and system calls', () => {
-  const writer = fileURLToPath(new URL('./journal-writer.ts', import.meta.url));
+  const writer = join(import.meta.dirname, 'journal-writer.ts');
 
   long.it('a write is reported durable only after an fdatasync that started after it', function () {
     if (spawnSync('strace', ['-V']).error !== undefined) {

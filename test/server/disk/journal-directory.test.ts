@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import fs, { chmodSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { basename, dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { DataDirectoryError } from '../../../server/disk/disk-errors.ts';
 import { REAL_FILE_SYSTEM } from '../../../server/disk/file-system.ts';
@@ -17,7 +16,7 @@ import { contents, entries, entry, TempJournals, type TestJournalOptions } from 
 const journals = new TempJournals();
 afterEach(() => journals.clean());
 
-const writer = fileURLToPath(new URL('./journal-writer.ts', import.meta.url));
+const writer = join(import.meta.dirname, 'journal-writer.ts');
 
 /** Asserts that opening the directory fails and modifies nothing, and returns the error. */
 async function rejectionOf(path: string, options: TestJournalOptions = {}): Promise<DataDirectoryError> {

@@ -200,9 +200,7 @@ function describeTransport(
   describe(transport, () => {
     const requesters = new Map<string, Promise<Requester>>();
     const requesterAs = (user: string): Promise<Requester> => {
-      const requester = requesters.get(user) ?? open(user);
-      requesters.set(user, requester);
-      return requester;
+      return requesters.getOrInsertComputed(user, () => open(user));
     };
     after(async () => {
       for (const requester of requesters.values()) (await requester).close();

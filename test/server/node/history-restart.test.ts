@@ -1,6 +1,5 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { LineClient, type Reply } from '../../../tools/shared/line-client.ts';
 import { eventually } from '../../shared/cluster.ts';
@@ -12,7 +11,7 @@ import { TestCluster } from '../../shared/test-cluster.ts';
 import { allowWarnings } from '../../shared/warnings.ts';
 
 const WRITES = 5_000;
-const RELEASES = fileURLToPath(new URL('../../../test/released/', import.meta.url));
+const RELEASES = join(import.meta.dirname, '../../../test/released/');
 
 async function send(address: string, request: object): Promise<Reply> {
   const reply = await LineClient.request(address, request);

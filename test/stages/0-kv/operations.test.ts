@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { buildSync } from 'esbuild';
 import { CLUSTER_STAGES, serverDirectoryOf } from '../../../lab/servers/programs.ts';
@@ -13,7 +13,7 @@ import { validate } from '../../../stages/0-kv/request.ts';
 import { execute } from '../../../stages/0-kv/server.ts';
 import { slow } from '../../shared/long.ts';
 
-const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
+const ROOT = join(import.meta.dirname, '../../../');
 const SHARED_OPS = opsOfStage(0).filter((op): op is OpName & keyof typeof OPERATIONS => op in OPERATIONS);
 const KINDS: Readonly<Record<string, string>> = { change: 'write', read: 'read' };
 const VALUES = [

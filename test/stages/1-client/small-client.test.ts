@@ -1,6 +1,6 @@
 import { execFile, spawnSync } from 'node:child_process';
 import { createServer, type Socket } from 'node:net';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import ndjson from 'ndjson';
 import { failure } from '../../../src/wire/errors.ts';
@@ -134,7 +134,7 @@ describe('the small client', () => {
 });
 
 slow.describe('the command line of the small client', () => {
-  const program = fileURLToPath(new URL('../../../stages/1-client/client.ts', import.meta.url));
+  const program = join(import.meta.dirname, '../../../stages/1-client/client.ts');
 
   it('the client exits after its last reply, with status 1 if a request has failed', async () => {
     const server = await listenOnLoopback(createKvServer());

@@ -1,6 +1,4 @@
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import protobuf from 'protobufjs';
 
-export const SCHEMA = protobuf.loadSync(
-  fileURLToPath(new URL('../../../stages/3-protobuf/peers.proto', import.meta.url)),
-);
+export const SCHEMA = protobuf.loadSync(join(import.meta.dirname, '../../../stages/3-protobuf/peers.proto'));

@@ -2,13 +2,12 @@ import { execFile } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { findMissingPrograms } from '../../../tools/chaos/hosts/build.ts';
 import { HOST_FAULTS, type HostFaultName } from '../../../tools/chaos/hosts/faults.ts';
 import { skip } from '../../shared/skip.ts';
 
-const CHAOS = fileURLToPath(new URL('../../../tools/chaos/main.ts', import.meta.url));
+const CHAOS = join(import.meta.dirname, '../../../tools/chaos/main.ts');
 const TIMEOUT_MS = 1_200_000;
 
 /* The check mostly waits, so two files share its faults and run side by side. */

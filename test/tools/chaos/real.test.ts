@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { STAGES } from '../../../server/stages/stages.ts';
 import { auditTrace, withWorld, writeWithId } from '../../../tools/chaos/durability.ts';
@@ -47,7 +46,7 @@ long.describe('chaos on real processes', function () {
   }
 
   it('a short run of faults finds no violation', async () => {
-    const program = fileURLToPath(new URL('../../../tools/chaos/main.ts', import.meta.url));
+    const program = join(import.meta.dirname, '../../../tools/chaos/main.ts');
     const json = join(directory, 'report.json');
     const { seed } = options(3);
     // Run chaos in a child process, since it may need its own mount namespace.

@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { V8_FLAGS } from './meter.ts';
 import { excessOf, type MeasuredRow, worstFirst } from './report.ts';
 import { GROWTH_FACTOR, nameOf, type Row } from './row.ts';
@@ -45,7 +44,7 @@ async function runTrial(row: Row, size: number, plan: FeaturesPlan): Promise<Tri
   const env = Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !name.startsWith('RAFTLINE_')),
   );
-  const script = fileURLToPath(new URL('trial.ts', import.meta.url));
+  const script = join(import.meta.dirname, 'trial.ts');
   const child = fork(script, [JSON.stringify(trial)], { execArgv: V8_FLAGS, env, detached: true });
   const exited = once(child, 'exit');
   const result = await new Promise<TrialResult>(resolve => {

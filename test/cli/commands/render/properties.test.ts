@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { quoteIfNeeded } from '../../../../cli/program/output.ts';
 import { full, long, slow } from '../../../shared/long.ts';
@@ -8,9 +8,7 @@ import { simulated } from '../../../shared/simulated.ts';
 import { skip } from '../../../shared/skip.ts';
 import { TestCluster } from '../../../shared/test-cluster.ts';
 
-const SPRING_DIRECTORY = fileURLToPath(
-  new URL('../../../../test/cli/commands/render/spring/', import.meta.url),
-);
+const SPRING_DIRECTORY = join(import.meta.dirname, '../../../../test/cli/commands/render/spring/');
 const TOOL_TIMEOUT_MS = 180_000;
 
 interface Case {

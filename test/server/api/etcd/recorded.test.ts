@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { expect } from 'chai';
 import { runScript } from '../../../../tools/compat/scripts.ts';
 import { slow } from '../../../shared/long.ts';
@@ -12,7 +12,7 @@ import { ONE_NODE } from './etcd-cluster.ts';
  * etcd's recorded replies to the script. After changing the script, record them with:
  * npm run compat -- apisix --save test/server/api/etcd
  */
-const RECORDED = fileURLToPath(new URL('../../../../test/server/api/etcd/apisix.txt', import.meta.url));
+const RECORDED = join(import.meta.dirname, '../../../../test/server/api/etcd/apisix.txt');
 
 describe('requests recorded against etcd', () => {
   const cluster = TestCluster.forSuite(ONE_NODE);

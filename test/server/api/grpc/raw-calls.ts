@@ -1,5 +1,5 @@
 /* Calls of the native gRPC API over plain HTTP/2, for comparing two versions header by header. */
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { ClientHttp2Session, ClientHttp2Stream } from 'node:http2';
 import { deflateSync, gzipSync } from 'node:zlib';
 import { framed, openCall, stringFields } from '../../../shared/small-heap-node.ts';
@@ -61,9 +61,7 @@ const calls = (): Record<string, readonly [path: string, body: Buffer, headers?:
 });
 
 const abbreviate = (text: string): string =>
-  text.length <= 200
-    ? text
-    : `${text.length} characters, MD5 ${createHash('md5').update(text).digest('hex')}`;
+  text.length <= 200 ? text : `${text.length} characters, MD5 ${hash('md5', text)}`;
 
 /** The headers except `date`, the body and the trailers, one on each line. */
 export async function answerTo(call: ClientHttp2Stream): Promise<string[]> {
