@@ -225,7 +225,7 @@ describe('raftline lab', () => {
     long.it('an invalid command gets a hint, and the lab continues', async () => {
       const program = await lab(['0']);
       for (const [line, message] of invalidLines) await program.sendAndWait(line, message);
-      await program.sendAndWait('help', /partition n1,n2 \| n3,n4,n5/);
+      await program.sendAndWait('help', /kill n2 +SIGKILL/);
       await program.sendAndWait('use n1', /asks n1/);
       await program.sendAndWait('ping', /pong/);
     });
