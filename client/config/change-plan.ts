@@ -12,7 +12,7 @@ import {
   traitsOf,
   type Write,
 } from '../../config/engine/plan.ts';
-import { isEncryptedAgain } from '../../config/engine/secrets.ts';
+import { hasSameEncryptedParts, isEncryptedAgain } from '../../config/engine/secrets.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
 import { excerpt } from '../../src/wire/text.ts';
@@ -162,9 +162,12 @@ async function decryptCopies(
   const decrypted: ReviewedWrite[] = [];
   let recipientsRev: number | undefined;
   for (const write of writes) {
-    const { after } = write;
+    const { before, after } = write;
     const key = context.canonicalKey(write.key);
-    if (after?.key === undefined || !isEncryptedAgain(policies, goal, key, after)) decrypted.push(write);
+    const keepsSecrets =
+      goal.kind === 'rollback' && hasSameEncryptedParts(policies, key, before?.value, after?.value);
+    if (after?.key === undefined || keepsSecrets || !isEncryptedAgain(policies, goal, key, after))
+      decrypted.push(write);
     else if (identity === undefined) {
       // A version that was written for the current recipients can be restored as it is.
       recipientsRev ??= goal.kind === 'rollback' ? await readRecipientsRev(context, options) : Infinity;

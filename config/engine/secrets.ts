@@ -88,6 +88,18 @@ export function hasEncryptedPart(
   return value !== null && encryptedParts(policies, key, value).length > 0;
 }
 
+/** Whether two values of a key have the same encrypted parts, so that only the members beside those can differ. */
+export function hasSameEncryptedParts(
+  policies: readonly PlanPolicy[],
+  key: string,
+  ...values: readonly [string | null | undefined, string | null | undefined]
+): boolean {
+  const [some, others] = values.map(value =>
+    encryptedParts(policies, key, value ?? 'null').map(part => JSON.stringify([part.key, part.text])),
+  );
+  return String(some?.sort()) === String(others?.sort());
+}
+
 export function isContainer(text: string): boolean {
   return isJsonObject(text) || isJsonList(text);
 }

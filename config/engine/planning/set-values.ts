@@ -9,7 +9,7 @@ import { PathPatterns } from '../../document/path-patterns.ts';
 import { policiesNear } from '../../document/policy-index.ts';
 import { layerOf, READERS, read } from '../read.ts';
 import { SecretKeeper } from '../secrets/keep-secrets.ts';
-import { hasEncryptedPart, mayHoldCiphertext, sensitiveLeavesOf } from '../secrets.ts';
+import { hasEncryptedPart, hasSameEncryptedParts, mayHoldCiphertext, sensitiveLeavesOf } from '../secrets.ts';
 import { withoutBases, withPermittedBases } from './bases.ts';
 import { reviewPromotion } from './canary-differences.ts';
 import type { CopyGoal, Draft, PlanPolicy, SkipReason, Target, ValuesGoal, Version, Write } from './goals.ts';
@@ -189,7 +189,7 @@ class Skips {
 
 /**
  * A promotion leaves the secrets of its target alone, whether the source or the target encrypts or masks them. A rollback
- * leaves only encrypted keys alone, and restores one that is missing.
+ * leaves a key alone only if an encrypted part of it has changed, and restores one that is missing.
  */
 function reasonToKeepSecret(
   { policies, base, canonicalKey = name => name }: Target,
@@ -200,9 +200,10 @@ function reasonToKeepSecret(
 ): SkipReason | undefined {
   if (kind === 'update' || includesEncrypted || (kind === 'rollback' && before === null)) return undefined;
   const [key, sourceKey] = [canonicalKey(base + path), canonicalKey(sourceBase + path)];
+  if (kind === 'rollback')
+    return hasSameEncryptedParts(policies, key, before, after) ? undefined : 'encrypted';
   if ([key, sourceKey].some(name => [before, after].some(value => hasEncryptedPart(policies, name, value))))
     return 'encrypted';
-  if (kind === 'rollback') return undefined;
   const sensitiveTextOf = (value: string | null) =>
     String(
       sensitiveLeavesOf(policies, { key, sourceKey }, value)

@@ -45,6 +45,23 @@ describe(
       cluster.run('rollback', '/p/', `--rev=${rev}`, ...flags);
 
     slow.it(
+      'rollback restores the members beside a secret whose ciphertext is the same, without an identity',
+      async () => {
+        const rev = await write('/p/', { db: '{"host":"old","password":"hunter2"}' });
+        const original = (await client.get('/p/db')).value as string;
+        await write('/p/', { db: original.replace('"old"', '"new"') });
+        // Other recipients would otherwise make the rollback encrypt the secret again.
+        await client.setPolicy('/q/', { recipients: [(await generateKeyPair()).recipient] });
+        expect(await rollBack(rev)).to.include({ status: 0, err: '' });
+        expect(await client.get('/p/db')).to.include({ value: original });
+
+        await write('/p/', { db: '{"host":"new","password":"another"}' });
+        await rollBack(rev);
+        expect(await stored()).to.deep.equal({ db: '{"host":"new","password":"another"}' });
+      },
+    );
+
+    slow.it(
       'promote leaves a key alone if a sensitive part would change, unless it is told to copy it',
       async () => {
         const production = {
