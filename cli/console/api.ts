@@ -27,6 +27,8 @@ export interface ConsoleApi {
   save(request: Edit & { keepLease: boolean; message: string }): Promise<{ rev: number }>;
   reviewRemoval(request: { key: string }): Promise<Pick<Review, 'warnings' | 'rejections'>>;
   remove(request: { key: string; mod: number; message: string }): Promise<{ rev: number }>;
+  reviewRename(request: Rename): Promise<RenameReview>;
+  rename(request: Rename & { message: string }): Promise<{ rev: number }>;
 
   compare(request: Sides): Promise<Comparison>;
   compareValues(request: Sides & { path: string; reveal: boolean }): Promise<Diff>;
@@ -79,6 +81,19 @@ export interface Edit {
   readonly key: string;
   readonly value: string;
   readonly mod: number;
+}
+
+/** The arguments of `raftline move`. */
+export interface Rename {
+  readonly from: string;
+  readonly to: string;
+}
+
+export interface RenameReview {
+  /** The number of keys that get a new name. */
+  readonly keys: number;
+  readonly warnings: readonly string[];
+  readonly rejections: readonly string[];
 }
 
 /** The body of a reply with an error status. If `definite` is false, a write may have been applied. */
@@ -151,6 +166,8 @@ export interface EntryView {
   /** null if the key does not exist (`mod` is 0), or if it is sensitive and was not asked for. */
   readonly value: string | null;
   readonly isSensitive: boolean;
+  /** For a JSON object with ciphertext: the value with a mask for each secret. In an `Edit`, the mask keeps that secret. */
+  readonly maskedValue?: string | undefined;
   /** The value, or a member of it, is a ciphertext. */
   readonly isEncrypted?: boolean;
   /** Set if an outline says that the value is a string, whatever it looks like. */

@@ -1,6 +1,8 @@
 import type { Client, Condition } from '../../client/client.ts';
+import { maskMembers, unmaskMembers } from '../../client/tooling/edit/masked-members.ts';
 import { findChain } from '../../client/tooling/read/environment.ts';
 import { describeKey } from '../../client/tooling/read/reader.ts';
+import { KEPT_VALUE } from '../../config/document/sensitive.ts';
 import { isOutline } from '../../config/engine/read.ts';
 import { mayHoldCiphertext } from '../../config/engine/secrets.ts';
 import { encodeBinaryValue } from '../../src/wire/binary-value.ts';
@@ -25,6 +27,7 @@ import { PendingPlans } from './pending-plans.ts';
 import { readPermissions, withRecordsLast } from './permissions.ts';
 import { reviewPolicy, savePolicy, viewOf } from './policy-edits.ts';
 import { remarksOf } from './remarks.ts';
+import { rename, reviewRename } from './rename.ts';
 import { typeChangeOf } from './type-changes.ts';
 import { searchValues } from './value-search.ts';
 
@@ -68,7 +71,8 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
 
     async entry({ key, reveal }) {
       const { rev, value, create, mod, version, lease } = await currentClient().get(key);
-      const isSensitive = (await sensitivity(key))(key, value);
+      const isMasked = await sensitivity(key);
+      const isSensitive = isMasked(key, value);
       const shown = isSensitive && !reveal ? null : value;
       const type = (await describeKey(currentClient(), key)).isString && { isString: true };
       const encryption = mayHoldCiphertext(value) && { isEncrypted: true };
@@ -76,6 +80,7 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
         rev,
         value: shown,
         isSensitive,
+        maskedValue: isSensitive ? maskMembers(key, value, isMasked) : undefined,
         ...encryption,
         ...type,
         create,
@@ -131,10 +136,11 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
 
     encodeFile: async ({ base64 }) => ({ value: encodeBinaryValue(Buffer.from(base64, 'base64')) }),
 
-    async review({ key, value, mod, reveal }) {
+    async review({ key, value: edited, mod, reveal }) {
       const current = await currentClient().get(key);
       if (current.mod !== mod)
         rejectRequest('CONFLICT', `the key has mod revision ${current.mod}, expected ${mod}`);
+      const value = unmaskMembers(key, edited, current.value);
       const diff = await maskedDiff(key, { before: current.value, after: value }, reveal);
       const policies = await validatingPoliciesOf(currentClient(), key);
       const violations = await findViolations(currentClient(), policies, [{ key, value }]);
@@ -153,7 +159,10 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       };
     },
 
-    async save({ key, value, mod, keepLease, message }) {
+    async save({ key, value: edited, mod, keepLease, message }) {
+      // If the key has changed since the edit began, the condition rejects the write.
+      const stored = edited.includes(KEPT_VALUE) ? (await currentClient().get(key)).value : null;
+      const value = unmaskMembers(key, edited, stored);
       // etcd clients can write values above the usual limit, and these must be editable too.
       const large = isLargeValue(value);
       const fields = {
@@ -180,6 +189,10 @@ export function createBackend(currentClient: () => Client, clusterName?: string)
       const writing = writeKeys({ client: currentClient() }, 'remove', fields);
       return revisionOf(writing.then(({ reply }) => reply));
     },
+
+    reviewRename: names => reviewRename(currentClient(), names),
+
+    rename: ({ message, ...names }) => revisionOf(rename(currentClient(), names, message)),
 
     compare: sides => compare(currentClient(), sides),
 

@@ -8,13 +8,16 @@ import { rejectRequest } from '../../src/wire/errors.ts';
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { MAX_KEPT_VERSIONS } from '../../src/wire/limits.ts';
 import { POLICY_SETTINGS } from '../../src/wire/policy-ops.ts';
+import { formatCount } from '../program/output.ts';
 import { describeDiscarded } from '../review/lost-protection.ts';
 import { policiesOf } from '../review/policies.ts';
 import type { PolicyEdit, PolicyReview, PolicyView } from './api.ts';
 import { diffOf } from './diffs.ts';
+import { describeViolations } from './masks.ts';
 import { policyTextsOf } from './policy-texts.ts';
 import { remarksOf } from './remarks.ts';
 import { parsePatternField } from './request-fields.ts';
+import { findRejectedKeys } from './schema-preview.ts';
 
 const EDITED_SETTINGS = ['keepVersions', 'sensitive', 'schema'] as const;
 
@@ -61,7 +64,12 @@ export async function reviewPolicy(client: Client, edit: PolicyEdit): Promise<Po
   const discarded = describeDiscarded(prefix, policies, newPolicies);
   const isUpgraded = stored?.legacySchema && changed.includes('schema') && edited.schema !== undefined;
   const remaining = isBlank(edited) ? otherSettingsOf(stored) : [];
+  const hasNewSchema = changed.includes('schema') && edited.schema !== undefined;
+  const violations = hasNewSchema ? await findRejectedKeys(client, { ...stored, ...edited }, others) : [];
   const warnings = [
+    violations.length > 0 &&
+      `The schema rejects the current value of ${formatCount(violations.length, 'key')}, which stays until you write or remove it.`,
+    ...(await describeViolations(client, violations)),
     ...notes,
     remaining.length > 0 &&
       `The policy keeps its other settings: ${remaining.join(', ')}. To remove them too, use raftline policy remove.`,

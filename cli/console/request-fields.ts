@@ -12,6 +12,7 @@ type FieldsOf<Request> = {
 const TARGET = { path: 'string', isPrefix: 'boolean' } as const;
 const SELECTION = { ...TARGET, isAlone: 'flag' } as const;
 const EDIT = { key: 'string', value: 'string', mod: 'integer' } as const;
+const RENAME = { from: 'string', to: 'string' } as const;
 const DOCUMENT = { prefix: 'string', format: 'string' } as const;
 const SIDES = { from: 'string', fromRev: 'integer', to: 'string', toRev: 'integer' } as const;
 const PLANNED_KEY = { plan: 'string', key: 'string', reveal: 'boolean' } as const;
@@ -43,6 +44,8 @@ const REQUEST_FIELDS: { readonly [Name in keyof ConsoleApi]: FieldsOf<Parameters
   save: { ...EDIT, keepLease: 'boolean', message: 'string' },
   reviewRemoval: { key: 'string' },
   remove: { key: 'string', mod: 'integer', message: 'string' },
+  reviewRename: RENAME,
+  rename: { ...RENAME, message: 'string' },
   compare: SIDES,
   compareValues: { ...SIDES, path: 'string', reveal: 'boolean' },
   planRollback: { ...SELECTION, includesEncrypted: 'flag', rev: 'integer' },

@@ -3,8 +3,9 @@
 import { createHash } from 'node:crypto';
 import type { Client, Entry } from '../../client/client.ts';
 import { withTypesOfBases } from '../../client/tooling/edit/edit.ts';
+import { maskMembers, withObjects } from '../../client/tooling/edit/masked-members.ts';
 import { readSharedPatterns } from '../../client/tooling/read/environment.ts';
-import { decryptForEditing } from '../../client/tooling/read/reader.ts';
+import { decryptForEditing, stringKeysIn } from '../../client/tooling/read/reader.ts';
 import { loadStateAt } from '../../client/tooling/read/states.ts';
 import { KEPT_VALUE } from '../../config/document/sensitive.ts';
 import type { Shape } from '../../config/document/shape.ts';
@@ -36,7 +37,7 @@ export interface StoredEntry {
 
 export interface DocumentText {
   readonly text: string;
-  /** The keys whose values are `KEPT_VALUE` in the text. */
+  /** The keys whose values are or have `KEPT_VALUE` in the text. */
   readonly masked: readonly string[];
   /** The keys that are left out because their copies would never expire. */
   readonly leased: readonly string[];
@@ -53,6 +54,8 @@ export interface DocumentView {
   readonly format: DocumentFormat;
   readonly shape: Shape;
   readonly isMasked: Masking;
+  /** A masked JSON object with `KEPT_VALUE` for only some members. Default: the whole value is hidden. */
+  maskMembers?(key: string, value: string | null): string | undefined;
   readonly escapeLine?: Escaper;
   /** Whether a value is not guessed to be a number or a boolean. */
   isSecret?(key: string, text: string): boolean;
@@ -81,6 +84,7 @@ export async function documentOf(
 ): Promise<DocumentText> {
   const shown: StoredEntry[] = [];
   const [masked, leased, unnamed]: [string[], string[], string[]] = [[], [], []];
+  const maskedObjects = new Set<string>();
   for (const { key, value, lease } of entries) {
     const path = key.slice(prefix.length);
     if (lease !== undefined) leased.push(key);
@@ -88,7 +92,9 @@ export async function documentOf(
     else {
       const isMasked = !isOutline(key, value) && view.isMasked(key, value);
       if (isMasked) masked.push(key);
-      shown.push({ key: `/${path}`, value: isMasked ? KEPT_VALUE : value });
+      const object = isMasked ? view.maskMembers?.(key, value) : undefined;
+      if (object !== undefined) maskedObjects.add(object);
+      shown.push({ key: `/${path}`, value: isMasked ? (object ?? KEPT_VALUE) : value });
     }
   }
   const { fileTreeOf, printTree } = await import('../formats/printer.ts');
@@ -104,7 +110,11 @@ export async function documentOf(
   };
   const { tree, hidden, findings } = readShown();
   return {
-    text: printTree(tree, view.format, view.escapeLine ?? escapeControls),
+    text: printTree(
+      withObjects(tree, maskedObjects, parseJson),
+      view.format,
+      view.escapeLine ?? escapeControls,
+    ),
     masked,
     leased,
     unnamed,
@@ -143,10 +153,14 @@ export async function readDocument(
     loading,
     readSharedPatterns(client, [prefix], loading),
   ]);
+  const isMasked = documentMaskingOf([...policies, ...shared], reveal, identity !== undefined);
+  const strings = stringKeysIn(new Map(entries.map(({ key, value }) => [key, value ?? ''])));
   const view = {
     format,
     shape: shapeOfPrefix(policies, prefix),
-    isMasked: documentMaskingOf([...policies, ...shared], reveal, identity !== undefined),
+    isMasked,
+    maskMembers: (key: string, value: string | null) =>
+      strings.has(key) ? undefined : maskMembers(key, value, isMasked),
     isSecret: (key: string, text: string) => isSecretText(policies, key, text),
   };
   const shown: Entry[] = [];

@@ -1,4 +1,5 @@
 import { useState } from 'preact/hooks';
+import { KEPT_VALUE } from '../../../config/document/sensitive.ts';
 import type { Edit, EntryView } from '../api.ts';
 import { isCiphertext } from './ciphertext.ts';
 import { type Draft, isCovered, useConsole } from './context.ts';
@@ -16,6 +17,7 @@ import {
   secrecyOf,
   WriteDialog,
 } from './parts.tsx';
+import { RenameDialog } from './rename-dialog.tsx';
 import { call } from './requests.ts';
 import { SaveDialog } from './save-dialog.tsx';
 import { ValueField } from './value-field.tsx';
@@ -29,6 +31,7 @@ export function KeyView({ path, hasBase }: { path: string; hasBase: boolean }) {
   /** Each dialog keeps the mod revision from when it opened, so that a later change is a conflict. */
   const [editToSave, setEditToSave] = useState<Edit>();
   const [modToDelete, setModToDelete] = useState<number>();
+  const [isRenaming, setRenaming] = useState(false);
   /** The user's own write, which is shown until the key has been read again. */
   const [saved, setSaved] = useState<Draft>();
   const entry = query.data;
@@ -74,7 +77,11 @@ export function KeyView({ path, hasBase }: { path: string; hasBase: boolean }) {
         />
       )}
       {canWrite && entry.isEncrypted && value !== null && (
-        <p class="muted">Ciphertext cannot be edited, only replaced as a whole.</p>
+        <p class="muted">
+          {value.includes(KEPT_VALUE)
+            ? `Leave “${KEPT_VALUE}” to keep a secret, or replace it with a new one.`
+            : 'Ciphertext cannot be edited, only replaced as a whole.'}
+        </p>
       )}
       <div class="actions">
         {canWrite && value !== null && (
@@ -93,15 +100,20 @@ export function KeyView({ path, hasBase }: { path: string; hasBase: boolean }) {
           </button>
         )}
         {canWrite && (value === null || isCiphertext(value)) && (
-          <button type="button" onClick={() => edit('')}>
+          <button type="button" onClick={() => edit(entry.maskedValue ?? '')}>
             {exists ? 'Replace' : 'Create'}
           </button>
         )}
         <span class="grow" />
         {canWrite && exists && (
-          <button type="button" class="quiet-danger" onClick={() => setModToDelete(stored.mod)}>
-            Delete…
-          </button>
+          <>
+            <button type="button" disabled={draft !== undefined} onClick={() => setRenaming(true)}>
+              Rename…
+            </button>
+            <button type="button" class="quiet-danger" onClick={() => setModToDelete(stored.mod)}>
+              Delete…
+            </button>
+          </>
         )}
       </div>
       {editToSave && (
@@ -117,6 +129,7 @@ export function KeyView({ path, hasBase }: { path: string; hasBase: boolean }) {
           onClose={() => setEditToSave(undefined)}
         />
       )}
+      {isRenaming && <RenameDialog path={path} onClose={() => setRenaming(false)} />}
       {modToDelete !== undefined && (
         <DeleteDialog path={path} mod={modToDelete} onClose={() => setModToDelete(undefined)} />
       )}

@@ -123,7 +123,9 @@ export function WriteDialog(props: WriteDialogProps) {
   const { isBusy, error, run } = useAction();
   useLayoutEffect(() => {
     dialog.current?.showModal();
-    dialog.current?.querySelector<HTMLElement>('footer input, footer button')?.focus();
+    const first = dialog.current?.querySelector<HTMLElement>('.field input, footer input, footer button');
+    first?.focus();
+    if (first instanceof HTMLInputElement) first.selectionStart = first.value.length;
   }, []);
   const submit = (event: Event) => {
     event.preventDefault();

@@ -6,6 +6,8 @@ import { useQuery } from './hooks.ts';
 import { invalidate } from './live-keys.ts';
 import { KeyName, Notice, Pending, Rejections, Remarks, TypeConfirmation, WriteDialog } from './parts.tsx';
 import { call } from './requests.ts';
+import { linkTo } from './routes.ts';
+import { useSpaceQuestion } from './space-question.tsx';
 
 interface SaveDialogProps {
   readonly edit: Edit;
@@ -25,6 +27,7 @@ export function SaveDialog({ edit, lease, formerLease, reveal = false, onSaved, 
   const [keepsLease, setKeepsLease] = useState(true);
   const [acceptsType, setAcceptsType] = useState(false);
   const isNew = edit.mod === 0;
+  const space = useSpaceQuestion(isNew ? edit.key : '');
   const conflictMessage = `Someone else has ${isNew ? 'created' : 'changed'} this key. Your text is still in the editor.`;
   const write = async (message: string) => {
     const keepLease = lease !== undefined && keepsLease;
@@ -41,17 +44,25 @@ export function SaveDialog({ edit, lease, formerLease, reveal = false, onSaved, 
         </>
       }
       action={isNew ? 'Create' : 'Save'}
-      canWrite={isValid && (review.typeChange === undefined || acceptsType)}
+      canWrite={isValid && space.isSettled && (review.typeChange === undefined || acceptsType)}
       conflictMessage={conflictMessage}
       write={write}
       onClose={onClose}
     >
-      {review === undefined ? (
+      {isNew && error?.code === 'CONFLICT' ? (
+        <Notice tone="error">
+          <a href={linkTo({ path: edit.key, isPrefix: false })}>
+            <KeyName path={edit.key} />
+          </a>{' '}
+          exists already. Open it to change its value, or choose another name.
+        </Notice>
+      ) : review === undefined ? (
         <Pending error={error?.code === 'CONFLICT' ? new Error(conflictMessage) : error} />
       ) : (
         <>
           <Rejections reasons={review.rejections} />
           <Remarks tone="warning" remarks={review.warnings ?? []} />
+          {isValid && space.question}
           {isValid && review.typeChange && (
             <TypeConfirmation
               changes={[review.typeChange]}

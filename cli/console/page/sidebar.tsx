@@ -163,7 +163,7 @@ export function Sidebar({ tree, selected }: { tree: KeyTree | undefined; selecte
         onKeyDown={onSearchKey}
       />
       {rows.length === 0 ? (
-        <div class="tree" />
+        <div class="tree">{tree?.count('') === 0 && <FirstSteps />}</div>
       ) : (
         <div
           ref={list}
@@ -182,5 +182,21 @@ export function Sidebar({ tree, selected }: { tree: KeyTree | undefined; selecte
         {isSearching && tree !== undefined ? `${rows.length.toLocaleString('en')} of ${total}` : total}
       </p>
     </nav>
+  );
+}
+
+/** This is in the place of the tree, since a narrow screen shows nothing else at first. */
+function FirstSteps() {
+  const [writable] = useConsole().session.writable;
+  return (
+    <p class="placeholder">
+      The store has no keys yet.{' '}
+      {writable !== undefined && (
+        <>
+          <a href={linkTo({ path: writable || '/', isPrefix: true }, 'new')}>Create the first key</a>, or load
+          a file with <code>raftline import FILE</code>.
+        </>
+      )}
+    </p>
   );
 }

@@ -114,6 +114,46 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     };
   }
 
+  it('an empty store says how to begin, also at the width of a phone', async () => {
+    await page.setViewportSize({ width: 390, height: 720 });
+    await page.getByRole('link', { name: 'Create the first key' }).click();
+    await page.getByRole('heading', { name: 'New key' }).waitFor();
+    await page.setViewportSize({ width: 1280, height: 720 });
+  });
+
+  it('a new key that exists leads to that key, and a name with a stray space needs a confirmation', async () => {
+    await set('/named/workers', '1');
+    const review = async (key: string) => {
+      await page.goto(`${consoleUrl}#prefix=/named/&new`);
+      await page.getByLabel('Key', { exact: true }).fill(key);
+      await button('Review and create…').click();
+    };
+    await review('/named/workers');
+    await dialog().getByText('exists already').waitFor();
+    await dialog().getByRole('link', { name: '/named/workers' }).click();
+    await shows('Version 1');
+    await review('/named/workers ');
+    await dialog().locator('.diff').waitFor();
+    expect(await button('Create').isDisabled()).to.equal(true);
+    await dialog().getByLabel('Keep the white space').check();
+    await confirm('Create');
+    expect(await storedValue('/named/workers ')).to.equal('');
+  });
+
+  it('a key is renamed with the keyboard, and its page follows', async () => {
+    await set('/renamed/db', '{"port":1}');
+    await open('key', '/renamed/db');
+    await button('Rename…').click();
+    await page.keyboard.type('2');
+    await dialog().getByText('This renames 1 key.').waitFor();
+    await page.keyboard.press('Enter');
+    await page.getByRole('heading', { name: '/renamed/db2', exact: true }).waitFor();
+    expect({ old: await storedValue('/renamed/db'), new: await storedValue('/renamed/db2') }).to.deep.equal({
+      old: null,
+      new: '{"port":1}',
+    });
+  });
+
   it('outlines are shown as members and not as keys, and a policy shows what it encrypts and pins', async () => {
     const recipients = [(await generateKeyPair()).recipient];
     await admin.setPolicy('/exact/', { encrypt: ['*password*'], recipients, pinned: ['db/host'] });
@@ -523,6 +563,13 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await press(...Array('","port":10'.length).fill('ArrowLeft'), 'x', 'Backspace', 'Delete');
     await save();
     expect(await decrypted('/sealed/db')).to.equal('{"password":"hunter2","port":10}');
+    await button('Hide').click();
+    await button('Replace').click();
+    await editor().getByText(KEPT_VALUE).waitFor();
+    await editor().press('ControlOrMeta+End');
+    await press('ArrowLeft', '0');
+    await save();
+    expect(await decrypted('/sealed/db')).to.equal('{"password":"hunter2","port":100}');
     await admin.removePolicy('/sealed/');
   });
 
@@ -531,7 +578,7 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await admin.setPolicy('/labels/', { encrypt: ['password'], sensitive: ['token'], recipients });
     for (const name of ['password', 'token']) await set(`/labels/${name}`, 'hunter2');
     await open('prefix', '/labels/');
-    await shows('Sensitive');
+    await page.locator('.children').getByText('Sensitive').waitFor();
     expect(await page.locator('.children .tag').allTextContents()).to.deep.equal(['Encrypted', 'Sensitive']);
     await page.getByRole('searchbox', { name: 'Search values' }).fill('hunter');
     await shows('The search skipped 1 sensitive value and 1 encrypted value.');
@@ -837,6 +884,9 @@ long.describe(`the console in a browser${CHROMIUM === undefined ? ` (${NO_BROWSE
     await check('review');
     await confirm('Cancel');
     await button('Discard').click();
+    await button('Rename…').click();
+    await check('rename');
+    await confirm('Cancel');
     expect(found.join('\n')).to.equal('');
   });
 

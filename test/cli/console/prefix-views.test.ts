@@ -354,6 +354,8 @@ describe(
           const schema = '{\n"properties": {"size": {"maximum": 500, "x-order": 1}}}';
           const creation = await policyEdit('/pol/', { keepVersions: '5', sensitive: 'a, b\n\nc/*', schema });
           expect((await call('reviewPolicy', creation)).warnings).to.deep.equal([
+            'The schema rejects the current value of 1 key, which stays until you write or remove it.',
+            '/pol/size must be <= 500 (rule "maximum")',
             'no stored key matches "a", "b" and "c/*" yet.',
             'These keywords have no effect: "x-order" (line 2).',
           ]);
@@ -405,6 +407,20 @@ describe(
         ])
           expect(await failureOf(call('savePolicy', edit))).to.include({ code: 'BAD_REQUEST' });
         expect(await policyOf('/faulty/')).to.equal(undefined);
+      });
+
+      slow.it('the review of a schema names the stored values that it rejects', async () => {
+        await setAll('/strict/', { port: 'eighty', size: '1' });
+        const warningsOf = async (schema: object) =>
+          (await call('reviewPolicy', await policyEdit('/strict/', { schema: JSON.stringify(schema) })))
+            .warnings;
+        const integer = { type: 'integer' };
+        expect(await warningsOf({ properties: { size: integer } })).to.deep.equal([]);
+        const warnings = await warningsOf({ properties: { port: integer }, required: ['host'] });
+        expect(warnings.join('\n'))
+          .to.include('rejects the current value of 2 keys')
+          .and.match(/\/strict\/port .*"type"/)
+          .and.include('/strict/host is required');
       });
 
       it('a policy that has changed since it was read is not overwritten', async () => {
