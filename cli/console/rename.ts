@@ -5,7 +5,7 @@ import { prefixesOverlap } from '../../src/wire/binary-key.ts';
 import { rejectRequest } from '../../src/wire/errors.ts';
 import { endsWithName, escapeInvisible, excerpt } from '../../src/wire/text.ts';
 import { keyPrefix } from '../options/prefix.ts';
-import { describeUnprotected } from '../review/lost-protection.ts';
+import { describeUnprotectedMove } from '../review/lost-protection.ts';
 import { policiesOf } from '../review/policies.ts';
 import { findPlanViolations, type PlannedWrite } from '../review/violations.ts';
 import type { Rename, RenameReview } from './api.ts';
@@ -59,11 +59,7 @@ async function review(client: Client, { from, to }: Rename, mover: KeyMover): Pr
   const violations = await findPlanViolations(client, policies, writes);
   const isMasked = await readMasking(client, [to]);
   const masked = writes.filter(({ key, value }) => hasMaskedMembers(value, isMasked(key, value)));
-  const loss = await describeUnprotected(
-    { prefix: from, policies },
-    { prefix: to, policies },
-    mover.originals(),
-  );
+  const loss = await describeUnprotectedMove(client, policies, { from, to }, mover.originals());
   if (loss !== undefined) warnings.push(`${loss}.`);
   return {
     keys,

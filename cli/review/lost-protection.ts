@@ -1,6 +1,7 @@
 /* Warnings for keys that lose a schema, masking or kept versions, because their policy changes or they are copied. */
 
-import type { Policy } from '../../client/client.ts';
+import type { Client, Policy } from '../../client/client.ts';
+import { withSharedMasks } from '../../client/tooling/read/environment.ts';
 import { policiesNear } from '../../config/document/policy-index.ts';
 import { isSensitive } from '../../config/document/sensitive.ts';
 import { hasEncryptedPart } from '../../config/engine/secrets.ts';
@@ -77,6 +78,17 @@ export async function describeUnprotected(
   if (losses.length === 0) return undefined;
   const [from, to] = [source, target].map(({ prefix }) => quoteIfNeeded(prefix));
   return `the policies of ${from} are not copied: under ${to}, ${losses.join(', ')}; add these with raftline policy set`;
+}
+
+/** The same for a move, which also loses the masks of the other layers of a chain. `all` has every policy. */
+export async function describeUnprotectedMove(
+  client: Client,
+  all: readonly Policy[],
+  { from, to }: { readonly from: string; readonly to: string },
+  entries: AsyncIterable<Copied>,
+): Promise<string | undefined> {
+  const policies = await withSharedMasks(client, all, [from, to]);
+  return describeUnprotected({ prefix: from, policies }, { prefix: to, policies }, entries);
 }
 
 /** Sample keys that the policies cover. A glob matches its own text, so each glob is used as a key. */

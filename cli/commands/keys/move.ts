@@ -1,6 +1,5 @@
 import { hasCode } from '../../../client/errors.ts';
 import { KeyMover } from '../../../client/tooling/move/move.ts';
-import { withSharedMasks } from '../../../client/tooling/read/environment.ts';
 import { prefixesOverlap } from '../../../src/wire/binary-key.ts';
 import { endsWithName } from '../../../src/wire/text.ts';
 import { keyPrefix } from '../../options/prefix.ts';
@@ -15,7 +14,7 @@ import { formatCount, print, printError, quoteIfNeeded } from '../../program/out
 import { PROGRESS_FLAG, ProgressReporter } from '../../program/progress.ts';
 import { untilStopped } from '../../program/stoppable-writes.ts';
 import { findingPrinter } from '../../program/warnings.ts';
-import { describeUnprotected } from '../../review/lost-protection.ts';
+import { describeUnprotectedMove } from '../../review/lost-protection.ts';
 import { policiesOf } from '../../review/policies.ts';
 import { findPlanViolations, type PlannedWrite, rejectViolations } from '../../review/violations.ts';
 
@@ -64,12 +63,7 @@ are never touched. If an application keeps writing the old names, those keys are
     const policies = await policiesOf(client);
     const violations = await findPlanViolations(client, policies, plannedWritesOf(mover));
     if (violations.length > 0) return rejectViolations('move', violations);
-    const masks = await withSharedMasks(client, policies, [from, to]);
-    const loss = await describeUnprotected(
-      { prefix: from, policies: masks },
-      { prefix: to, policies: masks },
-      mover.originals(),
-    );
+    const loss = await describeUnprotectedMove(client, policies, { from, to }, mover.originals());
     if (loss !== undefined) printNote(invocation, `move: warning: ${loss}`);
     findingPrinter('move')(findings);
     const totals = { moved: 0, revisions: 0, rev: 0 };

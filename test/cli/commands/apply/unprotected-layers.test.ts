@@ -63,7 +63,7 @@ describe(
       await expectRefusal(['edit', '/common/licence']);
       await expectRefusal(['edit', '/common/', '--format=yaml']);
       await client.set('/other/licence', 'hunter2');
-      await expectRefusal(['promote', '/other/', '/common/', '--yes']);
+      await expectRefusal(['promote', '/other/', '/common/', '--yes', '--include-encrypted']);
       await expectRefusal(['move', '/other/licence', '/common/licence']);
     });
 
