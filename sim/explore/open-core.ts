@@ -3,6 +3,7 @@ import { compileFunction } from 'node:vm';
 import { build, type Plugin, stop } from 'esbuild';
 import { PACKAGE } from '../../src/wire/version.ts';
 import type { MakeCore } from '../core/core-cluster.ts';
+import { replacedSources, type Sources } from '../mutants/loader.ts';
 import { type Patch, patchedSources } from '../mutants/variants.ts';
 
 export const STAGE_DIRECTORIES: Readonly<Record<number, string>> = {
@@ -21,21 +22,22 @@ export async function loadOpenCore(stage: number, bug?: Patch): Promise<MakeCore
     bundle: true,
     globalName: 'wiring',
     write: false,
-    plugins: bug === undefined ? [] : [plant(bug)],
+    plugins: [substitute(patchedSources(bug === undefined ? [] : [bug], replacedSources))],
   }).finally(stop);
   const code = outputFiles[0]?.text.replace(/#(?=[a-z_$])/gi, '_');
   const Raft = compileFunction(`${code}\nreturn wiring.Raft;`)();
   return (...args) => new Raft(...args);
 }
 
-function plant(bug: Patch): Plugin {
+/** Bundles these texts, such as a learner's chapter or a planted bug, in place of their files. */
+function substitute(sources: Sources): Plugin {
+  const texts = new Map(Object.entries(sources).map(([file, text]) => [join(PACKAGE.directory, file), text]));
   return {
-    name: 'plant',
+    name: 'substitute',
     setup: ({ onLoad }) =>
-      onLoad({ filter: /\.ts$/ }, ({ path }) =>
-        path === join(PACKAGE.directory, bug.file)
-          ? { contents: patchedSources([bug])[bug.file] ?? '', loader: 'ts' }
-          : undefined,
-      ),
+      onLoad({ filter: /\.ts$/ }, ({ path }) => {
+        const contents = texts.get(path);
+        return contents === undefined ? undefined : { contents, loader: 'ts' };
+      }),
   };
 }

@@ -15,8 +15,12 @@ function parseUrl(url: string): { readonly file: string; readonly query: string 
   return { file, query };
 }
 
+/** What this thread has replaced. Only Node's loader knows that, so a bundler must be given these texts. */
+export const replacedSources: Record<string, string> = {};
+
 /** Affects the modules that this thread loads from now on. */
 export function replaceSources(sources: Sources, format = 'module-typescript'): void {
+  Object.assign(replacedSources, sources);
   registerHooks({
     load(url, context, nextLoad) {
       const source = sources[parseUrl(url).file];

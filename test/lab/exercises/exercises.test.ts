@@ -232,6 +232,16 @@ describe('the exercises', () => {
     expect(schedule && ruleOf(schedule)).to.match(/^A node persists its term, its vote/);
   });
 
+  slow.it("the search of all short histories runs the learner's chapter", async () => {
+    const exercise = EXERCISES.find(({ name }) => name === '6/chapter') as Exercise;
+    const { failures } = await runInWorker({
+      sources: { [fileOf(exercise)]: brokenSourceOf(exercise) },
+      tests: [{ file: 'stages/6-election/search' }],
+      path: fileOf(exercise),
+    });
+    expect(failures[0]?.message).to.include('is not written yet');
+  });
+
   long.describe('each exercise', () => {
     // An exercise with an alternative solution is checked with that solution instead.
     const others = new Set(OTHER_SOLUTIONS.map(([name]) => name));
