@@ -52,7 +52,7 @@ export interface LabCluster {
   load: number;
   /** Whether a request that names no node goes to the leader, because the other nodes would not forward it. */
   readonly asksLeaderFirst?: boolean;
-  /** Compiles the edits to the nodes' source, if they have one. Rejects if it does not compile. */
+  /** Rebuilds the bundle that the nodes run, unless they run their source. Rejects if it does not compile. */
   readonly compileEdits?: (() => Promise<void>) | undefined;
   /** Whether the nodes serve this command of `raftline`. By default they serve all. */
   serves?(command: string): boolean;

@@ -56,7 +56,7 @@ function findSyntaxError({ text, path }: Attempt): string | undefined {
     const [first] = (error as TransformFailure).errors ?? [];
     if (first === undefined) throw error;
     const { line, lineText = '' } = first.location ?? {};
-    return `${basename(path)} cannot be compiled. line ${line}: ${first.text}\n  ${lineText.trim()}`;
+    return `${basename(path)} has a syntax error in line ${line}: ${first.text}\n  ${lineText.trim()}`;
   }
 }
 

@@ -12,7 +12,7 @@ export interface Mutant {
   readonly id: number;
   /** Describes the function and the mutation. The name is unique in its file, and does not depend on line numbers. */
   readonly name: string;
-  /** The position in the compiled file, counted from 0. */
+  /** The position in the file without its types, counted from 0. */
   readonly line: number;
   readonly column: number;
 }
