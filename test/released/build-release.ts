@@ -10,7 +10,8 @@ import { skip } from '../shared/skip.ts';
 
 const run = promisify(execFile);
 /** The pages and the type declarations would take most of the time, and no test uses them. */
-const BUILD_SCRIPT = "import { build } from './tools/build/build.mjs'; await build(['modules', 'program']);";
+const BUILD_SCRIPT = `import { build, PRODUCT } from './tools/build/build.mjs';
+  await build(PRODUCT.filter(target => target !== 'page' && target !== 'console'));`;
 
 /** The program and the client library of one version. */
 export interface Build {

@@ -1,8 +1,10 @@
 import { closeSync, openSync } from 'node:fs';
+import { flushCompileCache } from 'node:module';
 import { startNode, type TestOptions, type Usage } from './nodes.ts';
 
 const [stage, options] = process.argv.slice(2);
 const node = await startNode(Number(stage), JSON.parse(options ?? '{}') as TestOptions);
+flushCompileCache(); // a process that is killed does not write it
 
 function usage(): Usage {
   (globalThis as { gc?: () => void }).gc?.();

@@ -1,8 +1,9 @@
 // `npm test`: selects test files, builds what they run, and starts Mocha.
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join, relative, resolve, sep } from 'node:path';
 import { build } from './build.mjs';
+import { fillCompileCache } from './compile-cache.mjs';
 import { at, fail, filesIn, root, run } from './shell.mjs';
 import { runRulesThenServers } from './stage-tests.mjs';
 
@@ -49,6 +50,15 @@ const LONG_RUN_NODE_FLAGS = [
   '--initial-old-space-size=256',
   '--min-semi-space-size=16',
   '--max-semi-space-size=16',
+];
+
+/** The sources that long tests run as processes, and end with a signal. */
+const KILLED_PROGRAMS = [
+  'stages/*/server.ts',
+  '{lab/servers,lab/exercises,test/shared/small-server}/preload.ts',
+  'test/**/{journal-writer,faulty-program}.ts',
+  'tools/chaos/disk-preload.ts',
+  'tools/chaos/hosts/programs/*.ts',
 ];
 
 /**
@@ -203,6 +213,7 @@ export async function test(args) {
   else if (selectors.some(selector => namesFile(all, selector))) process.env.RAFTLINE_TEST = 'full';
   else if (selectors.length === 0) process.env.RAFTLINE_TEST ||= 'quick';
   await buildForTests(specs);
+  if (runsLongTests() && specs.length > 1) fillCompileCache(globSync(KILLED_PROGRAMS, { cwd: root }));
   const stages = selectors.flatMap(pathsOf).filter(path => /^test\/stages\/[^/]+$/.test(path));
   const isOneRaftStage =
     selectors.length === 1 &&
