@@ -32,8 +32,8 @@ function readFirstScreen() {
 
 async function pasteBanner(lab: RunningLab): Promise<void> {
   const [, block = ''] = /^from another terminal, in the clone:\n((?: {2}.*\n)+)/m.exec(lab.output) ?? [];
-  // `npm start STAGE` leaves the console to the launcher, unless an older npx has built it in silence.
-  const output = (await lab.runInShell(block)).replace('raftline: building the console\n', '');
+  // `npm start STAGE` builds only the page, and leaves the rest to the launcher or to npx.
+  const output = (await lab.runInShell(block)).replace(/^raftline: building the \w+\n/gm, '');
   expect(output, block + output).to.match(
     /^\{"ok":true,.*\n\{"ok":true,.*"value":"pg".*\n(?:\{"ok":true.*\n)?pg\n$/,
   );
@@ -162,7 +162,7 @@ long.describe('the first steps in a fresh clone', function () {
   describe('an edit while the lab runs', () => {
     const CHAPTER = 'stages/4-log-replication/replication.ts';
     const source = readFileSync(join(ROOT, CHAPTER), 'utf8');
-    const addedLine = `${CHAPTER}:${source.split('\n').length}:`;
+    const addedLine = `${CHAPTER}:${source.split('\n').length}`;
     const saveWith = (line: string) => writeFileSync(join(cwd, CHAPTER), source + line);
     afterEach(() => saveWith(''));
 
