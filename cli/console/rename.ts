@@ -37,14 +37,16 @@ export async function rename(client: Client, names: Rename, message: string): Pr
 
 async function review(client: Client, { from, to }: Rename, mover: KeyMover): Promise<RenameReview> {
   const refuse = (...rejections: string[]) => ({ keys: 0, warnings: [], rejections });
-  if (endsWithName(from) !== endsWithName(to))
-    return refuse(
-      'Both names must end in a letter or digit, or neither: any other name stands for a prefix.',
-    );
   if (prefixesOverlap(keyPrefix(from), keyPrefix(to)))
     return refuse('The two names overlap. Rename the key to a third name first.');
   const { keys, taken } = await mover.scan();
   if (keys === 0) return refuse(`There is no key ${excerpt(from)}.`);
+  // A name that ends in another character stands for a prefix. That does no harm if it has one key, such as `workers `.
+  const isOneKey = keys === 1 && ![from, to].some(name => name.endsWith('/'));
+  if (endsWithName(from) !== endsWithName(to) && !isOneKey)
+    return refuse(
+      'Both names must end in a letter or digit, or neither: any other name stands for a prefix.',
+    );
   if (taken[0] !== undefined) return refuse(`${excerpt(taken[0])} exists, and would be replaced.`);
   const { refusals, warnings } = await remarksOf(mover.review());
   if (refusals.length > 0) return refuse(...refusals);

@@ -30,6 +30,17 @@ slow.describe(
       expect(events[0]).to.include({ rev, message: 'clearer' });
     });
 
+    it('removes a trailing space from a name, unless other keys begin like it', async () => {
+      const names = { from: '/app/workers ', to: '/app/workers' };
+      for (const key of [names.from, '/app/workers 2']) await cluster.client().set(key, '4');
+      expect(String((await call('reviewRename', names)).rejections)).to.include('letter or digit');
+      await cluster.client().remove('/app/workers 2');
+      await call('rename', { ...names, message: '' });
+      expect(await listing())
+        .to.include('/app/workers\t4\n')
+        .and.not.include('workers ');
+    });
+
     for (const [from, to, reason] of [
       ['/app/db', '/app/dbs', 'exists'],
       ['/app/db', '/app/db/inner', 'overlap'],
