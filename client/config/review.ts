@@ -42,7 +42,7 @@ export interface Confirmation {
 /** Most writers have no flag for that. */
 const NO_FLAG: Confirmation = {
   isGiven: false,
-  advice: 'change that key with raftline set --yes or raftline remove --yes',
+  advice: 'first make that one change with raftline set --yes or raftline remove --yes',
 };
 
 /** For a command whose `--yes` confirms. */

@@ -17,9 +17,10 @@ import { baseKeysIn, readChains } from '../../config/bases.ts';
 import { type ApplyOptions, commit, MAX_WRITES_PER_REVISION, operationOf } from '../../config/commit.ts';
 import { readBasesOf, Snapshot } from '../../config/environments.ts';
 import { withRestoredBases } from '../../config/layer-records.ts';
+import { findMisspellings } from '../../config/misspelt-layer.ts';
 import { readNeighbours } from '../../config/neighbours.ts';
 import type { Policy } from '../../config/policies.ts';
-import { confirmedBy, type ReviewedWrite, review, reviewWithSchemas } from '../../config/review.ts';
+import { confirmedBy, judge, type ReviewedWrite, review, reviewWithSchemas } from '../../config/review.ts';
 import { byKey, contextOfClient, loadWritePolicies } from '../../config/target.ts';
 import type { ClientContext } from '../../context/context.ts';
 import { WITH_OUTLINES } from '../../context/outlines.ts';
@@ -118,11 +119,13 @@ export class KeyMover {
   /** Plans the whole move without writing, and resolves with its findings. Rejects if a rule forbids it. */
   async review(): Promise<Finding[]> {
     const context = this.#context;
-    const [policies, ...around] = await Promise.all([
+    const [policies, slips, ...around] = await Promise.all([
       loadWritePolicies(context, this.#to),
+      findMisspellings(context, [this.#to]),
       readOuterOutlines(context, this.#from, {}),
       readSurroundings(context, this.#to, {}),
     ]);
+    judge(slips);
     const baseKeys = [...this.#bases].flatMap(([key, text]) =>
       text === undefined ? [] : this.#newKeyOf(key),
     );

@@ -80,13 +80,14 @@ slow.describe(
       expect(await cluster.run('set', '/shop/prod/b', '2')).to.include({ status: 0, err: '' });
     });
 
-    it('stops an import, an edit and a promotion too', async () => {
+    it('stops an import, an edit, a promotion and a move too', async () => {
       const file = cluster.write('b.yaml', 'password: hunter2');
       cluster.env.VISUAL = `cp ${file}`;
       for (const args of [
         ['import', file, '--prefix=/shop/prod/'],
         ['edit', '/shop/prod/', '--format=yaml'],
         ['promote', '/shop/staging/', '/shop/prod/'],
+        ['move', '/shop/staging/workers', '/shop/prod/workers'],
       ]) {
         const { status, err } = await cluster.run(...args);
         const [, unsaved] = /saved in (\S+)/.exec(err) ?? [];
