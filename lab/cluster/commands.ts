@@ -290,7 +290,9 @@ export const COMMANDS: Readonly<Record<string, LabCommand>> = {
     isOffered: ifServed('change-membership'),
     matches: (cluster, args) => {
       const ids = parseIds(args);
-      return ids.length > 0 && ids.every(id => cluster.ids.includes(id) || NUMBERED_NODE_ID.test(id));
+      const isLikeNode = (id: string) => id === 'leader' || NUMBERED_NODE_ID.test(id);
+      const hasMembership = ifServed('change-membership')(cluster);
+      return ids.length > 0 && ids.every(id => cluster.ids.includes(id) || (hasMembership && isLikeNode(id)));
     },
     run: async (cluster, args) => {
       const ids = parseIds(args).map(id => cluster.node(id).id);

@@ -127,8 +127,8 @@ export class Session {
     if (asksForHelp(name, args)) return helpFor(name);
     const command = getOwn(COMMANDS, name);
     if (command !== undefined && command.matches?.(this.#cluster, args) !== false) {
-      // `add` and `remove` take their arguments literally, since those may be keys.
-      const takesNodes = command.matches === undefined && args.includes('leader');
+      // `add` takes the name of a new node.
+      const takesNodes = name !== 'add' && args.includes('leader');
       return command.run(this.#cluster, takesNodes ? await this.#resolveLeader(args) : args);
     }
     switch (name) {

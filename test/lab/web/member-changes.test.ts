@@ -139,6 +139,10 @@ slow.describe('a membership change in the sandbox', () => {
     for (const line of ['remove colour', '@n1 remove n9'])
       expect(await user.ask(line)).to.include('"removed":0');
   });
+
+  it('remove takes the word leader for a node', async () => {
+    expect(await new User(3).ask('remove leader')).to.match(/^n\d is no longer a member/);
+  });
 });
 
 describe('random membership changes and faults in the sandbox', () => {
