@@ -174,7 +174,7 @@ long.describe('the first steps in a fresh clone', function () {
         expect(await lab.type('restart n1'))
           .to.include(addedLine)
           .and.include(isBundled ? 'no node was started or stopped' : 'SyntaxError');
-        expect(await lab.type('status')).to.match(isBundled ? /n1 .* running/ : /n1 .* ended/);
+        expect(await lab.type('status')).to.match(isBundled ? /n1 .* running/ : /n1 .* exited/);
 
         saveWith("throw new Error('my edit');");
         expect(await lab.type('restart n1'))
