@@ -7,7 +7,8 @@ export async function encryptText(text: string, recipients: readonly string[]): 
   const { Encrypter, armor } = await loadAge();
   const encrypter = new Encrypter();
   for (const recipient of recipients) encrypter.addRecipient(recipient);
-  return armor.encode(await encrypter.encrypt(decodeBinaryValue(text)));
+  const plain = Buffer.from(decodeBinaryValue(text));
+  return armor.encode(await throughStreams(plain, input => encrypter.encrypt(input)));
 }
 
 /** The errors of the package are not passed on, since they may quote a secret key. */
@@ -31,7 +32,8 @@ export async function decryptText(
     },
   });
   try {
-    return { text: encodeBinaryValue(Buffer.from(await decrypter.decrypt(armor.decode(file)))) };
+    const plain = await throughStreams(armor.decode(file), input => decrypter.decrypt(input));
+    return { text: encodeBinaryValue(plain) };
   } catch {
     return {
       problem: isForOthers
@@ -39,6 +41,20 @@ export async function decryptText(
         : 'its value is damaged; set it again, or restore an earlier version',
     };
   }
+}
+
+/** Given bytes instead of a stream, the package collects its result with `Response`, which loads all of `fetch`. */
+async function throughStreams(
+  bytes: Uint8Array,
+  transform: (input: ReadableStream<Uint8Array>) => Promise<ReadableStream<Uint8Array>>,
+): Promise<Buffer> {
+  const input = new ReadableStream<Uint8Array>({
+    start(controller) {
+      controller.enqueue(bytes);
+      controller.close();
+    },
+  });
+  return Buffer.concat(await Array.fromAsync(await transform(input)));
 }
 
 /** False if the key is mistyped or incomplete. */
