@@ -50,6 +50,10 @@ const MARKER_VARIABLE = 'RAFTLINE_COMMAND';
 const DEFAULT_PATH = '/usr/bin:/bin';
 /** Allowance for what spawning adds to argv and the environment: the full path, the interpreter and the marker. */
 const SPAWN_OVERHEAD_BYTES = 4_096;
+/** Arguments and variables of this size fit everywhere: it is the lowest limit of Linux, and other systems allow more. */
+const MIN_SPAWN_LIMIT_BYTES = 128 * 1_024;
+/** Each argument and variable also takes a pointer and a terminating NUL. */
+const SPAWN_BYTES_PER_STRING = 9;
 
 export interface ChildCommandOptions {
   /** The prefix of error messages. */
@@ -347,7 +351,10 @@ export function findSpawnProblem(
   const env = { ...process.env, ...variables };
   const code = lookUpErrorCode(command, env.PATH);
   if (code !== undefined) return describeSpawnError(command, { code });
-  // The size limits depend on the system, its page size and `ulimit -s`, so start a harmless program to test them.
+  const strings = [...argv, ...Object.entries(env).map(([name, value]) => `${name}=${value}`)];
+  const bytes = Buffer.byteLength(strings.join('')) + strings.length * SPAWN_BYTES_PER_STRING;
+  if (bytes + SPAWN_OVERHEAD_BYTES < MIN_SPAWN_LIMIT_BYTES) return undefined;
+  // Above that, the limits depend on the system, its page size and `ulimit -s`, so a harmless program tests them.
   const args = ['--version', '--', ' '.repeat(SPAWN_OVERHEAD_BYTES), ...argv];
   const error: NodeJS.ErrnoException | undefined = spawnSync(process.execPath, args, {
     env,
