@@ -1,7 +1,7 @@
 /* Asks git about the working tree and the history of one repository. A failure of git is never taken for an answer. */
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { relative, sep } from 'node:path';
+import { posix, relative, sep } from 'node:path';
 import type {
   Checkout,
   Commit,
@@ -30,8 +30,8 @@ const LOG_FLAGS = [
 const PLAIN_LOG_FLAGS = ['--root', '--no-follow', '--no-renames', '--no-color', '--no-show-signature'];
 /** A date, and then a line such as `:100644 100644 PARENT_BLOB BLOB M`. A merge has these fields for each parent. */
 const LOGGED_CHANGE = /^(\d+)\n+:+(?:\d{6} )+((?:[\da-f]{40,} )+)/gm;
-/** `100644 blob BLOB`, as `ls-tree` lists a file. */
-const TREE_ENTRY = /^\d+ blob ([\da-f]+)/;
+/** `100644 blob BLOB`, a tab and the path, as `ls-tree` lists a file. */
+const TREE_ENTRY = /^\d+ blob ([\da-f]+)\t(.*)/s;
 /** `index OLD_BLOB..BLOB`, in the header of a patch. */
 const PATCHED_BLOB = /^index [\da-f]+\.\.([\da-f]+)/m;
 /** The exit statuses of a command that exits with 1 if it finds nothing. */
@@ -52,16 +52,17 @@ export class GitCheckout implements Checkout, GitHistory {
   readonly #workingTree: WorkingTree;
   /** By arguments, since layers share their commits, their manifest and their schema. */
   readonly #results = new Map<string, GitResult>();
+  readonly #blobsByListing = new Map<string, Map<string, string>>();
 
   /** Undefined if the repository has no commit. */
   static open(root: string): GitCheckout | HistoryGap | undefined {
-    const id = runGit(root, ['rev-parse', '--verify', '--quiet', 'HEAD'], MAY_FIND_NOTHING);
-    if (isFailure(id)) return id;
-    if (id === '') return undefined;
+    const questions = ['--is-shallow-repository', '--verify', '--quiet', 'HEAD'];
+    const answers = runGit(root, ['rev-parse', ...questions], MAY_FIND_NOTHING);
+    if (isFailure(answers)) return answers;
+    const [isShallow, id] = answers.split('\n');
+    if (id === undefined) return undefined;
     const dated = runGit(root, ['rev-list', '--max-count=1', '--timestamp', id, '--']);
     if (isFailure(dated)) return dated;
-    const isShallow = runGit(root, ['rev-parse', '--is-shallow-repository']);
-    if (isFailure(isShallow)) return isShallow;
     // If this fails, nothing shows that the files are those of the commit.
     const isDirty = runGit(root, ['status', '--porcelain', '--untracked-files=no']) !== '';
     const time = new Date(Number.parseInt(dated, 10) * 1000).toISOString();
@@ -136,9 +137,13 @@ export class GitCheckout implements Checkout, GitHistory {
     return PATCHED_BLOB.exec(patch)?.[1] ?? this.#query(['hash-object', '--', path]);
   }
 
+  /** Lists the file's whole directory, which usually has the other files of the run too. */
   #blobAt(commit: string, path: string): GitResult | undefined {
-    const entry = this.#query(['ls-tree', commit, '--', path]);
-    return isFailure(entry) ? entry : TREE_ENTRY.exec(entry)?.[1];
+    const listing = this.#query(['ls-tree', '-z', commit, '--', `${posix.dirname(path)}/`]);
+    if (isFailure(listing)) return listing;
+    const blobs = this.#blobsByListing.getOrInsertComputed(listing, parseTree);
+    // On macOS, git stores the composed form of a name that is decomposed on disk.
+    return blobs.get(path) ?? blobs.get(path.normalize());
   }
 
   /** Empty if the repository lacks the commit, or the two have no common ancestor. */
@@ -157,6 +162,16 @@ export class GitCheckout implements Checkout, GitHistory {
 
 export function pathInRepository(root: string, realPath: string): string {
   return relative(root, realPath).replaceAll(sep, '/');
+}
+
+/** The blobs of a directory's files, by their paths in the repository. */
+function parseTree(listing: string): Map<string, string> {
+  const blobs = new Map<string, string>();
+  for (const entry of listing.split('\0')) {
+    const [, blob, path = ''] = TREE_ENTRY.exec(entry) ?? [];
+    if (blob !== undefined) blobs.set(path, blob);
+  }
+  return blobs;
 }
 
 function parseLog(log: string): FileChange[] {

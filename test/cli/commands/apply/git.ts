@@ -28,11 +28,17 @@ export class Git {
 }
 
 /** While `action` runs, the git of this process fails if one of its arguments is `word`, such as a subcommand. */
-export async function withFailingGit<Result>(word: string, action: () => Promise<Result>): Promise<Result> {
+export function withFailingGit<Result>(word: string, action: () => Promise<Result>): Promise<Result> {
+  const check = `for word; do [ "$word" = '${word}' ] && echo 'fatal: injected failure' >&2 && exit 128; done`;
+  return withWrappedGit(check, action);
+}
+
+/** While `action` runs, this line of shell precedes each run of git by this process, and sees its arguments. */
+export async function withWrappedGit<Result>(line: string, action: () => Promise<Result>): Promise<Result> {
   const { PATH } = process.env;
   const directory = makeScratchDirectory();
   const script = `#!/bin/sh
-for word; do [ "$word" = '${word}' ] && echo 'fatal: injected failure' >&2 && exit 128; done
+${line}
 PATH=\${PATH#*:} exec git "$@"
 `;
   writeFileSync(join(directory, 'git'), script, { mode: 0o755 });
