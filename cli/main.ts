@@ -8,13 +8,10 @@ import {
   type Flags,
   resolveAlias,
 } from './program/command-spec.ts';
-import { recordInheritedDescriptors } from './program/descriptors.ts';
 import { commandHelp, programHelp } from './program/help.ts';
-import { printError, warnOfDroppedLines } from './program/output.ts';
+import { printError } from './program/output.ts';
+import { runInOwnProcess } from './program/own-process.ts';
 import { checkArguments, printAndSucceed, runCommand } from './program/run-command.ts';
-import { dieIfInterrupted } from './program/signals.ts';
-import { limitWaitForReader, replaceStandardStreams } from './program/standard-streams.ts';
-import { printLibraryWarnings } from './program/warnings.ts';
 
 export type CommandLoaders = Readonly<Record<string, () => Promise<Command>>>;
 
@@ -39,15 +36,8 @@ export function isClientCommand(args: readonly string[]): boolean {
 }
 
 /** Like `runProgram`, for a program that has its process to itself. */
-export async function runAsProcess(args: readonly string[], loaders: CommandLoaders): Promise<number> {
-  recordInheritedDescriptors();
-  printLibraryWarnings();
-  const status = await runProgram(args, loaders, command => {
-    if ('staysConnected' in command) replaceStandardStreams(warnOfDroppedLines);
-  });
-  limitWaitForReader();
-  dieIfInterrupted(status);
-  return status;
+export function runAsProcess(args: readonly string[], loaders: CommandLoaders): Promise<number> {
+  return runInOwnProcess(prepare => runProgram(args, loaders, prepare));
 }
 
 /** Runs the program with its arguments, and resolves with its exit status. `prepare` precedes the command. */

@@ -65,6 +65,7 @@ const COMMAND_LISTS: readonly string[] = [
   'cli/commands/client-commands.ts',
   'bin/commands.ts',
   'bin/keys.ts',
+  'bin/readers.ts',
   'bin/serve.ts',
 ];
 

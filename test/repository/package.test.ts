@@ -165,7 +165,7 @@ long.describe('the package', function () {
     const expected =
       /^((package|raftline\.schema)\.json|bin\/launcher\.cjs|LICENSE|[A-Z]+\.md|docs\/.+\.(md|svg|webp)|examples\/.+|stages\/[^/]+\/(README\.md|picture\.svg)|proto\/.*\.proto)$/;
     const builtPattern =
-      /^dist\/((client|config|src)\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|keys|client|serve|program)\.cjs|raftline\.1)$/;
+      /^dist\/((client|config|src)\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|keys|readers|client|serve|program)\.cjs|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|svg|txt|json)$/;
     const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);

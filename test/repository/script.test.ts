@@ -117,6 +117,7 @@ long.describe('tools/build/raftline.mjs', function () {
     for (const entry of [
       'bin/raftline',
       'bin/keys',
+      'bin/readers',
       'bin/client',
       'bin/serve',
       'bin/commands',

@@ -20,7 +20,10 @@ const SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', ...files
 
 const TARGETS = {
   library: asWhole(['client/client.js', 'client/testing.js'], () => compileLibrary(librarySources())),
-  program: asWhole(['raftline.cjs', 'keys.cjs', 'client.cjs', 'serve.cjs', 'program.cjs'], bundleProgram),
+  program: asWhole(
+    ['raftline.cjs', 'keys.cjs', 'readers.cjs', 'client.cjs', 'serve.cjs', 'program.cjs'],
+    bundleProgram,
+  ),
   page: asWhole(['page/index.html'], () => buildPage(root)),
   console: asWhole(['console/index.html'], () => buildConsole(root)),
   package: asWhole(['client/client.cjs', 'client/client.d.ts', 'raftline.1'], buildPackageFiles),

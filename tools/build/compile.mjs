@@ -49,12 +49,13 @@ export async function compileLibrary(files) {
 }
 
 /**
- * The bundles of the program by their entry points: the entry, the commands on keys, all commands that only send
- * requests, the server, and the rest. Loading a hundred modules would take longer than most commands.
+ * The bundles of the program by their entry points: the entry, the commands on keys, `env` and `render`, all commands
+ * that only send requests, the server, and the rest. Loading a hundred modules would take longer than most commands.
  */
 const PROGRAM = {
   raftline: 'bin/raftline.ts',
   keys: 'bin/keys.ts',
+  readers: 'bin/readers.ts',
   client: 'bin/client.ts',
   serve: 'bin/serve.ts',
   program: 'bin/commands.ts',
@@ -67,7 +68,7 @@ const separateParts = {
   name: 'separate-parts',
   setup({ onResolve }) {
     const parts = new Map(Object.entries(PROGRAM).map(([name, entry]) => [at(entry), `./${name}.cjs`]));
-    onResolve({ filter: /^\.\/(keys|client|serve|commands)\.ts$/ }, ({ path, resolveDir }) => {
+    onResolve({ filter: /^\.\/(keys|readers|client|serve|commands)\.ts$/ }, ({ path, resolveDir }) => {
       const part = parts.get(join(resolveDir, path));
       return part ? { path: part, external: true } : undefined;
     });

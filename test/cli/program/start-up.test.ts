@@ -1,6 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { basename, dirname } from 'node:path';
 import { expect } from 'chai';
+import { bundleFor } from '../../../bin/bundles.ts';
+import { STANDALONE_COMMANDS } from '../../../bin/commands.ts';
 import { slow } from '../../shared/long.ts';
 import { PROGRAM } from '../../shared/program.ts';
 
@@ -29,6 +31,17 @@ slow.describe('the start of the program', () => {
 
   it('env and render load only the bundle that has them', () => {
     for (const command of ['env', 'render'])
+      expect(loadedBy(command).bundles, command).to.deep.equal(['raftline.cjs', 'readers.cjs']);
+  });
+
+  it('apply and the help load the whole program, and no other bundle before it', () => {
+    for (const command of ['apply', '--help'])
       expect(loadedBy(command).bundles, command).to.deep.equal(['raftline.cjs', 'program.cjs']);
+  });
+});
+
+describe('the choice of a bundle', () => {
+  it('sends no command to the bundle of the client commands that this bundle lacks', () => {
+    expect(Object.keys(STANDALONE_COMMANDS).filter(name => bundleFor(name) === 'client')).to.deep.equal([]);
   });
 });

@@ -1,0 +1,17 @@
+import type { KeyCommandName } from './keys.ts';
+
+const KEY_COMMANDS: readonly KeyCommandName[] = ['get', 'set', 'add', 'remove', 'list', 'txn'];
+/** The bundle of the client commands would only pass these on to the whole program. */
+const PROGRAM_ARGUMENTS = [
+  ...['--help', '-h', 'help', '--man', 'repl', 'completion'],
+  ...['lab', 'judge', 'backup', 'restore', 'edit', 'ui', 'export', 'import', 'apply', 'mirror'],
+  ...['discover', 'recover', 'reset-user', 'certs', 'log'],
+];
+
+/** The smallest bundle that can run a command line with this first argument. */
+export function bundleFor(first: string): 'serve' | 'readers' | 'keys' | 'program' | 'client' {
+  if (first === 'serve') return 'serve';
+  if (first === 'env' || first === 'render') return 'readers';
+  if (KEY_COMMANDS.some(name => name === first)) return 'keys';
+  return PROGRAM_ARGUMENTS.includes(first) ? 'program' : 'client';
+}

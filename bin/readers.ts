@@ -1,0 +1,14 @@
+import { runInOwnProcess } from '../cli/program/own-process.ts';
+import { runSingleCommand } from '../cli/program/run-command.ts';
+
+/** Runs `env` or `render`. One of them starts each service and may stay beside it, so they have a small bundle. */
+export function run(args: readonly string[]): Promise<number> {
+  return runInOwnProcess(async prepare => {
+    const command =
+      args[0] === 'env'
+        ? (await import('../cli/commands/env/env.ts')).env
+        : (await import('../cli/commands/render/render.ts')).render;
+    prepare(command);
+    return runSingleCommand(command, args);
+  });
+}
