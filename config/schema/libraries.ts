@@ -1,4 +1,5 @@
 /* The libraries of the validator. They are loaded on demand, so a node without schemas never pays for them. */
+import { AJV_PARTS, loadLibrary } from './load-library.ts';
 
 interface Libraries {
   readonly 'ajv/dist/2020.js': Pick<typeof import('ajv/dist/2020.js'), 'Ajv2020'>;
@@ -6,9 +7,6 @@ interface Libraries {
   readonly 'jsonc-parser': Pick<typeof import('jsonc-parser'), 'parseTree'>;
   readonly re2js: Pick<typeof import('re2js'), 'RE2JS'>;
 }
-
-/** Loading Ajv takes about 100 ms. These parts of it are loaded first, each in a step of its own. */
-const AJV_PARTS = ['ajv/dist/compile/validate/index.js', 'ajv/dist/compile/index.js', 'ajv/dist/core.js'];
 
 let provided: Partial<Libraries> = {};
 
@@ -18,18 +16,13 @@ export function provideLibraries(libraries: Partial<Libraries>): void {
 }
 
 export function library<Name extends keyof Libraries>(name: Name): Libraries[Name] {
-  return provided[name] ?? (load(name) as Libraries[Name]);
+  return provided[name] ?? (loadLibrary(name) as Libraries[Name]);
 }
 
 /** Yields after each part. */
 export function* loadAjvParts(): Generator<void, void, void> {
   for (const part of AJV_PARTS) {
-    if (provided['ajv/dist/2020.js'] === undefined) load(part);
+    if (provided['ajv/dist/2020.js'] === undefined) loadLibrary(part);
     yield;
   }
-}
-
-/** Bundlers follow an imported `createRequire`, and fail if a package is not installed. They do not follow this one. */
-function load(name: string): unknown {
-  return process.getBuiltinModule('node:module').createRequire(import.meta.url)(name);
 }

@@ -165,7 +165,7 @@ long.describe('the package', function () {
     const expected =
       /^((package|raftline\.schema)\.json|bin\/launcher\.cjs|LICENSE|[A-Z]+\.md|docs\/.+\.(md|svg|webp)|examples\/.+|stages\/[^/]+\/(README\.md|picture\.svg)|proto\/.*\.proto)$/;
     const builtPattern =
-      /^dist\/((client|config|src)\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|keys|readers|client|serve|program)\.cjs|raftline\.1)$/;
+      /^dist\/((client|config|src)\/.*\.(js|js\.map|cjs|d\.c?ts)|(raftline|keys|readers|client|serve|program)\.cjs|packages\/[\w-]+\.(cjs|txt)|raftline\.1)$/;
     const page = /^dist\/(page|console)\/.*\.(js|js\.map|html|css|svg|txt|json)$/;
     const others = files.filter(file => ![expected, builtPattern, page].some(pattern => pattern.test(file)));
     expect(others).to.deep.equal([]);
@@ -269,6 +269,15 @@ long.describe('the package', function () {
     );
     for (const name of ['preact', '@codemirror/view', '@lezer/json', 'style-mod'])
       expect(notices).to.match(new RegExp(`^${name} [\\d.]+\n\n(.|\n){0,200}Copyright`, 'm'));
+  });
+
+  it('the package has the licence of each library that is bundled for the commands', () => {
+    const notices = readFileSync(
+      join(project, 'node_modules/raftline/dist/packages/THIRD-PARTY-NOTICES.txt'),
+      'utf8',
+    );
+    for (const name of ['age-encryption', '@noble/curves', 'ajv', 'fast-uri', 'diff', 'jsonc-parser', 'yaml'])
+      expect(notices).to.match(new RegExp(`^${name} [\\d.]+\n\n[^]{0,200}Copyright`, 'm'));
   });
 
   it('the installed client can connect, set and get @newest-npm', async () => {

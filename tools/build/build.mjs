@@ -21,7 +21,7 @@ const SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', ...files
 const TARGETS = {
   library: asWhole(['client/client.js', 'client/testing.js'], () => compileLibrary(librarySources())),
   program: asWhole(
-    ['raftline.cjs', 'keys.cjs', 'readers.cjs', 'client.cjs', 'serve.cjs', 'program.cjs'],
+    ['raftline.cjs', 'keys.cjs', 'readers.cjs', 'client.cjs', 'serve.cjs', 'program.cjs', 'packages'],
     bundleProgram,
   ),
   page: asWhole(['page/index.html'], () => buildPage(root)),

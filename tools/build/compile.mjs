@@ -3,6 +3,7 @@
 import { chmodSync, existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
+import { NOTICES_BANNER, writeNotices } from './notices.mjs';
 import { at, filesIn, root } from './shell.mjs';
 
 /**
@@ -76,6 +77,36 @@ const separateParts = {
 };
 
 /**
+ * The packages that consist of many files, and the name of each one's bundle in `dist/packages`. With a bundle of its
+ * own, a package costs nothing until a command uses it.
+ */
+const PACKAGES = {
+  'age-encryption': 'age',
+  'ajv/dist/2020.js': 'ajv',
+  diff: 'diff',
+  'jsonc-parser': 'jsonc-parser',
+  yaml: 'yaml',
+};
+
+/** Makes the commands load those bundles in place of the packages. @type {import('esbuild').Plugin} */
+const bundledPackages = {
+  name: 'bundled-packages',
+  setup({ onResolve, onLoad }) {
+    const paths = Object.fromEntries(
+      Object.entries(PACKAGES).map(([name, bundle]) => [name, `./packages/${bundle}.cjs`]),
+    );
+    for (const [name, path] of Object.entries(paths))
+      onResolve({ filter: new RegExp(`^${name}$`) }, () => ({ path, external: true }));
+    // The validator hides the names of its libraries from bundlers.
+    onLoad({ filter: /[\\/]schema[\\/]load-library\.ts$/ }, () => ({
+      contents: `const paths = ${JSON.stringify(paths)};
+        export const AJV_PARTS = [];
+        export const loadLibrary = name => require(paths[name] ?? name);`,
+    }));
+  },
+};
+
+/**
  * V8 keeps the text of a bundle in memory, at two bytes per character if any is above U+00FF. esbuild escapes such
  * characters in strings, but not in regular expressions.
  * @param {string} code
@@ -104,11 +135,36 @@ const BUNDLE = {
 export async function bundleProgram() {
   // The source maps are for debugging in a clone, and are not packed.
   // An escape moves the rest of its line away from its place in the source map, so lines stay short.
+  const options = { ...BUNDLE, sourcemap: true, lineLimit: 200 };
+  // A node uses the installed packages, so that it can load Ajv in short steps.
+  const { serve, ...commands } = PROGRAM;
+  const inputs = await Promise.all([
+    emit({ ...options, entryPoints: commands, plugins: [separateParts, bundledPackages] }, toAscii),
+    emit({ ...options, entryPoints: { serve } }, toAscii),
+    bundlePackages(),
+  ]);
+  chmodSync(at('dist', 'raftline.cjs'), 0o755); // npm sets the mode only when it first links the binary
+  return inputs.flat();
+}
+
+/** Resolves with the files that it read. */
+async function bundlePackages() {
+  const outdir = at('dist', 'packages');
   const inputs = await emit(
-    { ...BUNDLE, entryPoints: PROGRAM, plugins: [separateParts], sourcemap: true, lineLimit: 200 },
+    {
+      ...BUNDLE,
+      entryPoints: Object.entries(PACKAGES).map(([name, bundle]) => ({ in: name, out: bundle })),
+      outdir,
+      packages: 'bundle',
+      // The `main` of jsonc-parser is a UMD module, whose imports esbuild cannot follow.
+      mainFields: ['module', 'main'],
+      define: {},
+      banner: { js: NOTICES_BANNER },
+      lineLimit: 200,
+    },
     toAscii,
   );
-  chmodSync(at('dist', 'raftline.cjs'), 0o755); // npm sets the mode only when it first links the binary
+  writeNotices(root, inputs, outdir);
   return inputs;
 }
 

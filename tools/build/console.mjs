@@ -1,6 +1,7 @@
 // Bundles the page of `raftline ui` (cli/console/page) with its libraries. `npm run check` checks its types.
-import { copyFileSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { NOTICES_BANNER, writeNotices } from './notices.mjs';
 
 /** The sources of the page. The main build does not compile them. */
 export const CONSOLE_PAGE = 'cli/console/page';
@@ -23,22 +24,10 @@ export async function buildConsole(root) {
     target: 'es2023',
     minify: true,
     metafile: true,
-    banner: { js: '/*! The licences of the bundled libraries are in THIRD-PARTY-NOTICES.txt. */' },
+    banner: { js: NOTICES_BANNER },
     logLevel: 'warning',
   });
   copyFileSync(join(root, CONSOLE_PAGE, 'index.html'), join(outdir, 'index.html'));
-  const packages = Object.keys(metafile.inputs).flatMap(
-    path => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path)?.[0] ?? [],
-  );
-  const notices = [...new Set(packages)].sort().map(path => noticeOf(join(root, path)));
-  writeFileSync(join(outdir, 'THIRD-PARTY-NOTICES.txt'), notices.join(`\n${'-'.repeat(80)}\n\n`));
+  writeNotices(root, Object.keys(metafile.inputs), outdir);
   return [...Object.keys(metafile.inputs), `${CONSOLE_PAGE}/index.html`];
-}
-
-/** @param {string} directory of a package */
-function noticeOf(directory) {
-  const { name, version } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
-  const licence = readdirSync(directory).find(file => /^licen[cs]e/i.test(file));
-  if (licence === undefined) throw new Error(`cannot bundle ${name}: it has no licence file`);
-  return `${name} ${version}\n\n${readFileSync(join(directory, licence), 'utf8').trim()}\n`;
 }
