@@ -18,6 +18,7 @@ import { PAUSING_FOLLOWER_TABLE, pausingFollowerFigure } from './pausing-followe
 import { type MeasuredTable, printFigure, printLoad, printRemarks, toMarkdown } from './report.ts';
 import { scale } from './scale.ts';
 import { slowFigure } from './slow.ts';
+import { startUpFigure } from './start-up.ts';
 import { allTables, comparisonTables, type Table, transportsTable } from './tables.ts';
 import { transportBytes } from './transports.ts';
 import { formatWorkloadRow, WORKLOADS_ABOUT, WORKLOADS_HEADER, WORKLOADS_TITLE } from './workload-report.ts';
@@ -78,7 +79,7 @@ interleaved rounds, and the result is the ratio between them: the median of the 
 
   --quick          fewer and shorter rounds
   --table NAME,…   only these tables: limit, etcd, open, values, security, grpc, snapshots, crowds, restart, slow,
-                   discovery, first-write, render, workloads, fleet, leases, leader-loss, pausing-follower
+                   discovery, first-write, render, start-up, workloads, fleet, leases, leader-loss, pausing-follower
   --only WORD,…    only rows with one of these words in their name, and the rows that they are compared with. The
                    table "fleet" has the parts start, users, failover, rest, registered, crowd, idle and disk
   --rounds N       the number of rounds for the tables "workloads" (default 1), "fleet" (default 3), "leader-loss"
@@ -258,7 +259,7 @@ async function main(): Promise<void> {
       ? [comparisonTables(resolve(values.beside)), []]
       : values.transports
         ? [[transportsTable()], [transportBytes]]
-        : [allTables(etcd), [...FIGURES, slowFigure(etcd)]];
+        : [allTables(etcd), [...FIGURES, startUpFigure, slowFigure(etcd)]];
   const goTable = flags.tables?.find(name =>
     [FLEET_TABLE, GRPC_TABLE, LEASES_TABLE, LEADER_LOSS_TABLE, PAUSING_FOLLOWER_TABLE].includes(name),
   );
