@@ -53,6 +53,13 @@ describe('the files for deploying a node', () => {
     expect(read('deploy/raftline.service').match(/(?<=^Environment=).*/gm)).to.have.members(settings);
   });
 
+  it('the image fills the compile cache as the user, and with the options, that its containers have', () => {
+    const instructions = read('deploy/Dockerfile').match(
+      /^(USER|ENV NODE_OPTIONS|RUN(?=.* raftline \$command))/gm,
+    );
+    expect(instructions).to.deep.equal(['USER', 'ENV NODE_OPTIONS', 'RUN']);
+  });
+
   it('the pod meets the Pod Security level "restricted", and requests all the memory that it may use', () => {
     const objects = parseAllDocuments(read('deploy/kubernetes.yaml')).map(document => document.toJS());
     const { securityContext, containers } = objects.find(({ kind }) => kind === 'StatefulSet').spec.template
