@@ -11,14 +11,18 @@ const WRITABLE_BY_OTHERS = 0o022;
 /** In such a directory, as in /tmp, only the owner of an entry may replace it. */
 const STICKY = 0o1000;
 
-/** Caches the compiled code of modules that are loaded later, if there is a directory that only this user can write. */
-export function enablePrivateCompileCache(): void {
+/**
+ * Caches the compiled code of modules that are loaded later, if there is a directory that only this user can write.
+ * Returns the directory that Node.js uses, if any.
+ */
+export function enablePrivateCompileCache(): string | undefined {
   try {
     const directory = privateDirectory();
     // Deno lacks the function.
-    if (directory !== undefined) module.enableCompileCache?.(directory);
+    return directory && module.enableCompileCache?.(directory).directory;
   } catch {
     // The temporary directory is missing or read-only. The program only starts more slowly.
+    return undefined;
   }
 }
 

@@ -1,4 +1,5 @@
 #!/usr/bin/env node
+import { fileURLToPath } from 'node:url';
 import { bundleFor } from './bundles.ts';
 import { enablePrivateCompileCache } from './compile-cache.ts';
 
@@ -9,7 +10,7 @@ if (Number.parseInt(node, 10) < 26) {
   process.exit(2);
 }
 
-enablePrivateCompileCache();
+const cacheDirectory = enablePrivateCompileCache();
 
 // The kernel discards unhandled signals to PID 1. Emulate the default action until a command installs its own handler,
 // so that a container stops promptly.
@@ -31,10 +32,28 @@ const BUNDLES = {
   program: () => import('./commands.ts'),
 };
 
+/** These start with each service or deployment, and run enough code to gain from a cache of their own. */
+const CACHED_COMMANDS = ['env', 'render', 'apply'];
+
+interface Bundle {
+  run(args: readonly string[]): Promise<number>;
+}
+
+async function loadBundle(first: string): Promise<Bundle> {
+  const name = bundleFor(first);
+  // The fault tests run this file from its source, where there are no bundles.
+  const isBundled = import.meta.url.endsWith('.cjs');
+  if (!isBundled || cacheDirectory === undefined || !CACHED_COMMANDS.includes(first)) return BUNDLES[name]();
+  const { CachedLoader } = await import('./cached-loader.ts');
+  const loader = new CachedLoader(cacheDirectory, first);
+  process.on('exit', () => loader.save());
+  return loader.load(fileURLToPath(new URL(`${name}.cjs`, import.meta.url))) as Bundle;
+}
+
 const args = process.argv.slice(2);
 // Without a listener, this signal opens Node's debugger, through which any local user could read decrypted values.
 if (args[0] !== 'serve') process.on('SIGUSR1', () => {});
-void BUNDLES[bundleFor(args[0] ?? '')]()
+void loadBundle(args[0] ?? '')
   .then(({ run }) => run(args))
   .then(status => {
     process.exitCode = status;

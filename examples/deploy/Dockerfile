@@ -27,8 +27,8 @@ ENV RAFTLINE_DATA=/data
 # These lower the peak memory of a node under writes.
 ENV MALLOC_ARENA_MAX=1
 ENV NODE_OPTIONS=--max-semi-space-size=16
-# Fills the cache of compiled code, which each new container would otherwise have to do. The cache is valid for one user,
-# one value of NODE_OPTIONS, and one set of CPU features.
+# Fills the cache of compiled code, which each new container would otherwise have to do. The cache is valid for one user
+# and one value of NODE_OPTIONS.
 RUN for command in serve get status env render apply; do raftline $command --help >/dev/null || exit; done \
   && raftline secrets keygen /tmp/unused.key >/dev/null && rm /tmp/unused.key
 VOLUME /data

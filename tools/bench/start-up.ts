@@ -3,6 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { RECORDED_RUNS } from '../../bin/cached-loader.ts';
 import { PROGRAM } from '../../lab/cluster/node-process.ts';
 import type { Figure, FigureLine } from './figures.ts';
 import { spread } from './measure.ts';
@@ -122,7 +123,7 @@ async function compare(
 ): Promise<FigureLine[]> {
   const series = rows.map(row => ({ ...row, values: [] as number[] }));
   // The rounds below zero fill the cache of compiled code.
-  for (let round = -2; round < rounds; round += 1)
+  for (let round = -RECORDED_RUNS; round < rounds; round += 1)
     for (const { argv, values } of series) {
       const value = await measure(argv);
       if (round >= 0) values.push(value);

@@ -19,9 +19,9 @@ long.describe('the cache of compiled code', () => {
   afterEach(() => rmSync(temporary, { recursive: true }));
 
   /** Runs a command, and returns the files in the temporary directory. */
-  async function cachedFiles(): Promise<string[]> {
+  async function cachedFiles(command = 'get'): Promise<string[]> {
     expect(
-      await raftline(['get', '--help'], { env: { TMPDIR: temporary, NODE_COMPILE_CACHE: '' } }),
+      await raftline([command, '--help'], { env: { TMPDIR: temporary, NODE_COMPILE_CACHE: '' } }),
     ).to.include({
       status: 0,
       err: '',
@@ -37,6 +37,11 @@ long.describe('the cache of compiled code', () => {
     expect(files.filter(file => !file.startsWith(cache))).to.deep.equal([]);
     expect(statSync(cache).mode & 0o777).to.equal(0o700);
   });
+
+  for (const command of ['env', 'render', 'apply'])
+    it(`has the code that ${command} has run`, async () => {
+      expect((await cachedFiles(command)).filter(file => file.endsWith('.code'))).not.to.deep.equal([]);
+    });
 
   const hazards: Record<string, (test: Mocha.Context) => void> = {
     'others may write to it': () => {

@@ -15,6 +15,8 @@ function modulesLoadedBy(args: readonly string[], cwd?: string): string[] {
     require(process.argv[1]);`;
   const output = execFileSync(process.execPath, ['-e', script, PROGRAM, ...args], {
     cwd,
+    // With a cache, some commands load their bundles without `require`.
+    env: { ...process.env, NODE_DISABLE_COMPILE_CACHE: '1' },
     encoding: 'utf8',
   });
   return JSON.parse(output.trimEnd().split('\n').at(-1) ?? '');
