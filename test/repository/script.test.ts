@@ -230,7 +230,8 @@ long.describe('tools/build/raftline.mjs', function () {
     write('test/path.ts', "export const path = 'dist/raftline.cjs';\n");
     write('test/program.test.ts', "import './path.ts';\nit('runs', () => {});\n");
     const targetsOf = async (selector: string) => {
-      const script = new Script(project, ['test', selector]);
+      // The long tests of a stage may run the program, so this must not inherit their tier.
+      const script = new Script(project, ['test', selector], { ...process.env, RAFTLINE_TEST: 'quick' });
       expect(await script.exit, script.output).to.equal(0);
       return script.output.match(/(?<=building the )\w+/g);
     };

@@ -76,7 +76,13 @@ describe(
     slow.it('may end at once only if it lists what it reads', async () => {
       const commands = await loadAllCommands(STANDALONE_COMMANDS);
       const listings = commands.filter(({ isListing }) => isListing !== undefined);
-      expect(listings.map(({ name }) => name)).to.have.members(['list', 'history', 'changes', 'export']);
+      expect(listings.map(({ name }) => name)).to.have.members([
+        'list',
+        'show',
+        'history',
+        'changes',
+        'export',
+      ]);
       const command = listings.find(({ name }) => name === 'export');
       const isListing = (...args: string[]) => command?.isListing?.(parseInvocation(command, args));
       expect({ lines: isListing('/'), files: isListing('/', '--to', 'files') }).to.deep.equal({

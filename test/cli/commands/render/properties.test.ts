@@ -198,7 +198,7 @@ describe(
           }
         }
         expect(await cluster.run('set', dotted, 'first')).to.include({ status: 0, err: '' });
-        await cluster.run('set', nested, 'second');
+        await cluster.run('set', nested, 'second', '--yes');
         await expectWinner(nested, 'second');
         expect((await cluster.run('set', dotted, 'third')).err).to.include(`of a name in "${nested}"`);
         await expectWinner(dotted, 'third');
