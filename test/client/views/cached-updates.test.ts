@@ -89,7 +89,7 @@ long.describe(
         [[], '{}', 'is not a JSON array'],
         [{}, '[]', 'is not a JSON object'],
         [{}, '1', 'is not a JSON object'],
-        [{}, 'null', 'is not a JSON object'],
+        [{}, 'null', {}],
         [null, '1', 1],
         [undefined, '[]', []],
         [null, '{', 'is not JSON'],
