@@ -69,7 +69,8 @@ export async function openPage(
   page.on('console', message => {
     if (message.type() === 'error') faults.push(message.text());
   });
-  page.setDefaultTimeout(120_000); // only turns a hang into an error that says what was awaited
+  // This must expire before the timeout of a test, since only its error says what was awaited.
+  page.setDefaultTimeout(100_000);
   await page.addInitScript({ content: SEEDED_RANDOM_SCRIPT });
   if (hasManualClock) {
     // The installed clock runs until it is paused, and cannot be paused in its past.
