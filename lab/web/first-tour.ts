@@ -235,6 +235,7 @@ export const ELECTION_TOURS: Readonly<Record<Election, Tour>> = {
   'split-vote': {
     stage: 8,
     size: 5,
+    skipsPreVote: true,
     title: 'A split vote',
     intro: 'It can happen that nobody wins an election.',
     steps: [
@@ -268,15 +269,13 @@ export const ELECTION_TOURS: Readonly<Record<Election, Tour>> = {
   },
 };
 
-/** Whether a new term has so many candidates that none can win, and one of them has given up. */
+/** Whether a new term has so many candidates that none can win. */
 function hasSplitVote(scene: Scene, { term }: Baseline): boolean {
   const nodes = runningNodes(scene);
   const latestTerm = Math.max(...nodes.map(({ view }) => view?.term ?? 0));
   if (latestTerm <= term) return false;
-  const candidates = nodes.filter(({ id, view }) => view?.term === latestTerm && view.votedFor === id);
-  const hasGivenUp = candidates.some(({ view }) => view?.role === 'pre-candidate');
   const votes = nodes.map(({ view }) => (view?.term === latestTerm ? view.votedFor : null));
   const canWin = (id: string) =>
     votes.filter(vote => vote === id || vote === null).length > scene.nodes.size / 2;
-  return !nodes.some(({ id }) => canWin(id)) && hasGivenUp && scene.leaders.length === 0;
+  return !nodes.some(({ id }) => canWin(id)) && scene.leaders.length === 0;
 }

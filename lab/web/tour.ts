@@ -55,6 +55,8 @@ export interface Tour {
   readonly stage: number;
   /** The number of nodes, if it differs from the default. */
   readonly size?: number;
+  /** Whether the nodes campaign without PreVote. */
+  readonly skipsPreVote?: boolean;
   readonly title: string;
   /** The commands before the first step. */
   readonly setup?: readonly string[];

@@ -9,11 +9,11 @@ const ELECTION_TIMEOUT_MS = 10_000;
 
 /** Creates a tour's cluster, and runs its setup commands. The same seed gives the same cluster. */
 export function clusterFor(
-  { stage, size = CLUSTER_SIZE, setup = [] }: Tour,
+  { stage, size = CLUSTER_SIZE, skipsPreVote = false, setup = [] }: Tour,
   runAtStage = stage,
   seed = 1 + Math.floor(Math.random() * 1e6),
 ): Sandbox {
-  const cluster = new Sandbox({ stage: runAtStage, size, seed });
+  const cluster = new Sandbox({ stage: runAtStage, size, seed, skipsPreVote });
   cluster.goTo(HEAD_START_MS);
   while (cluster.scene.leaders.length === 0 && cluster.scene.now < ELECTION_TIMEOUT_MS)
     cluster.goTo(cluster.scene.now + HEAD_START_MS);

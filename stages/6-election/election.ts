@@ -105,8 +105,10 @@ export class Election {
 
   /** A pre-vote promises nothing, so nothing is written. */
   #onPreVoteRequest(from: string, request: RequestVote): void {
-    const { term } = this.#state;
+    const { id, role, term } = this.#state;
     const granted = request.term > term && this.isUpToDate(request);
+    // Two nodes that time out together would both campaign, and split the vote. So the higher id gives way.
+    if (granted && role === 'pre-candidate' && from < id) this.#state.role = 'follower';
     this.#state.send(from, { type: 'vote', term: granted ? request.term : term, pre: true, granted });
   }
 

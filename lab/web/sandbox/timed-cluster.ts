@@ -8,6 +8,7 @@ import { isOfKind } from '../../../src/wire/ops.ts';
 import { encodeReply, type Outcome } from '../../../src/wire/reply.ts';
 import { parseRequestLine } from '../../../src/wire/request-line.ts';
 import { truncateText } from '../../../src/wire/text.ts';
+import type { Election } from '../../../stages/6-election/election.ts';
 import { DecisionTracer } from './decision-tracer.ts';
 import { MemberChanges } from './member-changes.ts';
 import { NaiveNodes } from './naive-nodes.ts';
@@ -42,6 +43,8 @@ export interface RecordedAction {
 }
 
 export interface TimedOptions {
+  /** Whether the nodes campaign as in the paper, without PreVote, which prevents most split votes. */
+  readonly skipsPreVote?: boolean;
   readonly stage: number;
   readonly size: number;
   readonly seed: number;
@@ -81,7 +84,7 @@ export class TimedCluster {
   #loadGeneration = 0;
   #writeCount = 0;
 
-  constructor({ stage, size, seed }: TimedOptions) {
+  constructor({ stage, size, seed, skipsPreVote }: TimedOptions) {
     this.scene = new Scene(stage, TICK_MS);
     this.#rng = new Rng(seed);
     const ids = Array.from({ length: size }, (_, index) => `n${index + 1}`);
@@ -92,7 +95,12 @@ export class TimedCluster {
     else {
       const leader = ids[0] ?? '';
       const makeCore = make(leader);
-      const instrumented: typeof makeCore = (...args) => this.#tracer.instrument(makeCore(...args));
+      const instrumented: typeof makeCore = (...args) => {
+        const core = this.#tracer.instrument(makeCore(...args));
+        const { election } = core as { readonly election?: Election };
+        if (skipsPreVote && election) election.requestPreVotes = () => election.campaignNow();
+        return core;
+      };
       this.#nodes = new RaftNodes(ids, { number: stage, leader, makeCore: instrumented }, world);
     }
     for (const id of ids) this.#startNode(id);

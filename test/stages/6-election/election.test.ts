@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { ourChoice } from '../../../lab/exercises/choices.ts';
+import { CoreCluster } from '../../../sim/core/core-cluster.ts';
 import { DEFAULT_TIMING } from '../../../src/raft/core.ts';
 import type { InitialState } from '../../../src/raft/state.ts';
 import { Raft } from '../../../stages/6-election/raft.ts';
@@ -197,4 +198,44 @@ describe('stage 6: leader state is reset between terms', () => {
       expect(node.sent('timeout-now')).to.have.length(1);
     },
   );
+});
+
+describe(ourChoice('stage 6: two nodes that time out together'), () => {
+  /** n2 and n3 have lost their leader, and their requests for pre-votes are about to cross. */
+  function timedOutTogether(): CoreCluster {
+    const cluster = new CoreCluster({
+      nodes: ['n1', 'n2', 'n3'],
+      make: (initial, timing) => new Raft(initial, timing, () => 0),
+    });
+    cluster.crash('n1');
+    for (const id of ['n2', 'n3']) cluster.timeOut(id);
+    return cluster;
+  }
+
+  for (const [first, second] of [
+    ['n2', 'n3'],
+    ['n3', 'n2'],
+  ] as const)
+    it(`elect the lower id without a second timeout, if the request of ${first} arrives first`, () => {
+      const cluster = timedOutTogether();
+      cluster.deliver(first, second);
+      cluster.deliverAll();
+      expect(cluster.core('n2').state, 'the state of n2').to.include({ role: 'leader', term: 1 });
+    });
+
+  it('elect the higher id if the lower one fails after its request', () => {
+    const cluster = timedOutTogether();
+    cluster.deliver('n2', 'n3');
+    cluster.crash('n2');
+    cluster.restart('n1');
+    cluster.timeOut('n3');
+    cluster.deliverAll();
+    expect(cluster.leaders, 'the nodes that lead').to.deep.equal(['n3']);
+  });
+
+  it('a pre-candidate does not give way to a lower id whose log is behind', () => {
+    const node = start(initialState([1], { term: 1 })).timeOut();
+    node.receive('n0', { ...VOTE_REQUEST, term: 2, pre: true, lastIndex: 0, lastTerm: 0 });
+    expect(node.state.role).to.equal('pre-candidate');
+  });
 });

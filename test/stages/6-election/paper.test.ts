@@ -38,6 +38,8 @@ function clusterWithLeader(
 /** These nodes time out and become candidates, with or without PreVote. Their requests are still in flight. */
 function campaign(cluster: CoreCluster, ...ids: string[]): void {
   for (const id of ids) cluster.timeOut(id);
+  // One of them might give way if it heard of another.
+  for (const from of ids) for (const to of ids) if (from !== to) cluster.drop(from, to);
   cluster.deliverUntil(`${ids} is a candidate`, () =>
     ids.every(id => cluster.core(id).state.role === 'candidate'),
   );
