@@ -8,7 +8,7 @@ import { isOfKind } from '../../../src/wire/ops.ts';
 import { encodeReply, type Outcome } from '../../../src/wire/reply.ts';
 import { parseRequestLine } from '../../../src/wire/request-line.ts';
 import { truncateText } from '../../../src/wire/text.ts';
-import type { Election } from '../../../stages/6-election/election.ts';
+import { Election } from '../../../stages/6-election/election.ts';
 import { DecisionTracer } from './decision-tracer.ts';
 import { MemberChanges } from './member-changes.ts';
 import { NaiveNodes } from './naive-nodes.ts';
@@ -97,8 +97,9 @@ export class TimedCluster {
       const makeCore = make(leader);
       const instrumented: typeof makeCore = (...args) => {
         const core = this.#tracer.instrument(makeCore(...args));
-        const { election } = core as { readonly election?: Election };
-        if (skipsPreVote && election) election.requestPreVotes = () => election.campaignNow();
+        const { election } = core;
+        if (skipsPreVote && election instanceof Election)
+          election.requestPreVotes = () => election.campaignNow();
         return core;
       };
       this.#nodes = new RaftNodes(ids, { number: stage, leader, makeCore: instrumented }, world);
