@@ -6,6 +6,7 @@ import { CHANGE_ROWS } from './rows/changes.ts';
 import { CONSOLE_ROWS } from './rows/console.ts';
 import { COORDINATION_ROWS } from './rows/coordination.ts';
 import { DOCUMENT_ROWS } from './rows/documents.ts';
+import { ENVIRONMENT_ROWS } from './rows/environments.ts';
 import { ETCD_ROWS } from './rows/etcd.ts';
 import { KEY_ROWS } from './rows/keys.ts';
 import { PROTOCOL_ROWS } from './rows/protocol.ts';
@@ -18,6 +19,7 @@ export const ROWS: readonly Row[] = [
   ...CONSOLE_ROWS,
   ...COORDINATION_ROWS,
   ...DOCUMENT_ROWS,
+  ...ENVIRONMENT_ROWS,
   ...ETCD_ROWS,
   ...KEY_ROWS,
   ...PROTOCOL_ROWS,

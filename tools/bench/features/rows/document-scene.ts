@@ -1,4 +1,5 @@
 /* A store with a generated document, and the dimensions in which both can grow. */
+import assert from 'node:assert/strict';
 import { flatten } from '../../../../config/document/flatten.ts';
 import { type ConfigMap, treeOf } from '../../../../config/document/tree.ts';
 import { type Fixture, times } from '../fixture.ts';
@@ -36,6 +37,12 @@ const DIMENSIONS = {
 } satisfies Record<string, Dimension>;
 
 const KEYS_PER_SECTION = 5;
+
+export const SCHEMA = {
+  type: 'object',
+  required: ['wide'],
+  additionalProperties: { type: 'object', additionalProperties: { type: ['string', 'object'] } },
+};
 
 /** The paths of a document, with their values. */
 export type Leaves = readonly (readonly [path: string, value: string])[];
@@ -114,6 +121,16 @@ export function documentOf(leaves: Leaves): object {
     object[names.at(-1) as string] = value;
   }
   return document;
+}
+
+/** Runs a command, whose output must name the last leaf. */
+export async function expectLastLeaf(
+  { store, leaves }: Scene,
+  args: readonly string[],
+  status = 0,
+): Promise<void> {
+  const name = leaves.at(-1)?.[0].split('/').at(-1) as string;
+  assert((await store.run(args, { status })).stdout.includes(name));
 }
 
 /** One row of a feature for each of these dimensions. */

@@ -4,7 +4,7 @@ import { stringify as toYaml } from 'yaml';
 import { baseKeyOf, formatBase } from '../../../../config/document/base.ts';
 import { times } from '../fixture.ts';
 import type { PreparedWork, Row } from '../row.ts';
-import { documentOf, type Leaves, rowsOf, type Scene } from './document-scene.ts';
+import { documentOf, expectLastLeaf, type Leaves, rowsOf, SCHEMA, type Scene } from './document-scene.ts';
 
 const linesOf = (leaves: Leaves, lineOf: (path: string, value: string) => string) =>
   leaves.map(([path, value]) => `${lineOf(path, value)}\n`).join('');
@@ -25,12 +25,6 @@ const FILES = {
     ),
 } satisfies Record<string, (leaves: Leaves) => string>;
 
-const SCHEMA = {
-  type: 'object',
-  required: ['wide'],
-  additionalProperties: { type: 'object', additionalProperties: { type: ['string', 'object'] } },
-};
-
 /** Imports a file into an empty prefix. */
 function importing(scene: Scene, format: keyof typeof FILES): PreparedWork {
   const file = scene.fixture.file(`app.${format}`, FILES[format](scene.leaves));
@@ -41,12 +35,6 @@ function importing(scene: Scene, format: keyof typeof FILES): PreparedWork {
       assert(JSON.parse(stdout).imported >= scene.leaves.length);
     },
   };
-}
-
-/** Runs a command, whose output must name the last leaf. */
-async function expectLastLeaf({ store, leaves }: Scene, args: readonly string[], status = 0): Promise<void> {
-  const name = leaves.at(-1)?.[0].split('/').at(-1) as string;
-  assert((await store.run(args, { status })).stdout.includes(name));
 }
 
 async function exporting(scene: Scene, ...flags: string[]): Promise<() => Promise<void>> {
@@ -119,21 +107,6 @@ export const DOCUMENT_ROWS: readonly Row[] = [
   rowsOf('cli', 'export --format yaml', ['keys', 'valueSize', 'depth', 'otherPolicies'], scene =>
     exporting(scene, '--format', 'yaml'),
   ),
-  rowsOf('cli', 'apply', ['keys', 'depth', 'layers', 'otherPolicies'], async ({ fixture, store, layers }) => {
-    const settings = layers.map(({ prefix }, index) => [
-      prefix,
-      { file: `${index}.yaml`, base: layers[index - 1]?.prefix, partial: true },
-    ]);
-    fixture.file('schema.json', JSON.stringify(SCHEMA));
-    fixture.file('raftline.yaml', toYaml({ schema: 'schema.json', layers: Object.fromEntries(settings) }));
-    return {
-      async prepare(run) {
-        for (const [index, { leaves }] of layers.entries())
-          fixture.file(`${index}.yaml`, FILES.yaml(leaves.map(([path, value]) => [path, value + run])));
-      },
-      work: () => store.run(['apply', '--yes', '--timeout', '10m']),
-    };
-  }),
   rowsOf('cli', 'diff', ['keys', 'valueSize', 'otherPolicies'], async scene => {
     await Promise.all([scene.put('/app/'), scene.put('/next/', scene.changedLeaves)]);
     return () => expectLastLeaf(scene, ['diff', '/app/', '/next/'], 1);

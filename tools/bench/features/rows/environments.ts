@@ -1,0 +1,86 @@
+/* A chain of layers that `apply` deploys, and the questions about the environment at its top. */
+import { stringify as toYaml } from 'yaml';
+import type { Row } from '../row.ts';
+import { documentOf, expectLastLeaf, rowsOf, SCHEMA, type Scene } from './document-scene.ts';
+
+class Chain {
+  readonly top: string;
+  readonly #scene: Scene;
+  readonly #overrides: boolean;
+
+  /** With `overrides`, each layer also has the values of its base. */
+  constructor(scene: Scene, overrides = false) {
+    const { fixture, layers } = scene;
+    this.#scene = scene;
+    this.#overrides = overrides;
+    this.top = layers.at(-1)?.prefix as string;
+    const settings = layers.map(({ prefix }, index) => [
+      prefix,
+      { file: `${index}.yaml`, base: layers[index - 1]?.prefix, partial: true },
+    ]);
+    fixture.file('schema.json', JSON.stringify(SCHEMA));
+    fixture.file('raftline.yaml', toYaml({ schema: 'schema.json', layers: Object.fromEntries(settings) }));
+  }
+
+  /** Writes the files, in which every value ends in this version. */
+  async edit(version: number): Promise<void> {
+    const { fixture, layers } = this.#scene;
+    for (const [index, { leaves }] of layers.entries()) {
+      const overridden = (this.#overrides && layers[index - 1]?.leaves) || [];
+      const values = [...leaves, ...overridden].map(
+        ([path, value]) => [path, `${value}-${index}-${version}`] as const,
+      );
+      fixture.file(`${index}.yaml`, toYaml(documentOf(values)));
+    }
+  }
+
+  apply(): Promise<unknown> {
+    return this.#scene.store.run(['apply', '--yes', '--overwrite', '--timeout', '10m']);
+  }
+
+  /** Resolves with the revision after it. */
+  async deploy(version: number): Promise<string> {
+    await this.edit(version);
+    await this.apply();
+    return String((await this.#scene.store.client.ping()).rev);
+  }
+}
+
+const applying = (chain: Chain) => ({ prepare: (run: number) => chain.edit(run), work: () => chain.apply() });
+
+/** Deploys two versions, and resolves with the revision between them. */
+async function deployTwice(chain: Chain): Promise<string> {
+  const rev = await chain.deploy(0);
+  await chain.deploy(1);
+  return rev;
+}
+
+export const ENVIRONMENT_ROWS: readonly Row[] = [
+  rowsOf('cli', 'apply', ['keys', 'depth', 'layers', 'otherPolicies'], async scene =>
+    applying(new Chain(scene)),
+  ),
+  rowsOf('cli', 'apply of overridden values', ['layers'], async scene => applying(new Chain(scene, true))),
+  rowsOf('cli', 'show of an environment', ['keys', 'layers', 'otherPolicies'], async scene => {
+    const chain = new Chain(scene);
+    await chain.deploy(0);
+    return () => expectLastLeaf(scene, ['show', chain.top]);
+  }),
+  rowsOf('cli', 'diff of an environment', ['keys', 'layers', 'otherPolicies'], async scene => {
+    const chain = new Chain(scene);
+    const rev = await deployTwice(chain);
+    return () => expectLastLeaf(scene, ['diff', chain.top, '--rev', rev], 1);
+  }),
+  rowsOf('cli', 'rollback of all environments', ['keys', 'layers', 'otherPolicies'], async scene => {
+    const chain = new Chain(scene);
+    const rev = await chain.deploy(0);
+    return {
+      prepare: () => chain.deploy(1),
+      work: () => expectLastLeaf(scene, ['rollback', '/layers/', '--rev', rev, '--yes']),
+    };
+  }),
+  rowsOf('cli', 'rollback of an environment that stops', ['keys', 'layers'], async scene => {
+    const chain = new Chain(scene);
+    const rev = await deployTwice(chain);
+    return () => scene.store.run(['rollback', chain.top, '--rev', rev, '--yes'], { status: 2 });
+  }),
+].flat();
