@@ -32,8 +32,9 @@ export function baseKeysIn(
 /** Each of these layers over its bases, lowest first. Each step down to a layer that is not among them takes one read. */
 export async function readChains(layers: readonly string[], read: BaseKeyReader): Promise<string[][]> {
   const texts = new Map<string, string | undefined>();
+  let chains = layers.map(layer => [layer]);
   for (;;) {
-    const chains = layers.map(layer => chainOf(layer, key => texts.get(key)));
+    chains = chains.map(([lowest = '', ...above]) => chainOf(lowest, key => texts.get(key), above));
     const unread = new Set(chains.flatMap(([lowest = '']) => (texts.has(baseKeyOf(lowest)) ? [] : lowest)));
     if (unread.size === 0) return chains;
     const found = await read([...unread]);

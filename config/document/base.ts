@@ -47,9 +47,9 @@ export function parseBase(layer: string, text: string | null | undefined): strin
   return prefixOf(names) + steps.join('/');
 }
 
-/** A layer over its bases, lowest first. A cycle ends where it would repeat. */
-export function chainOf(layer: string, textOf: TextLookup): string[] {
-  const chain: string[] = [];
+/** A layer over its bases, lowest first, followed by the known layers `above` it. A cycle ends where it would repeat. */
+export function chainOf(layer: string, textOf: TextLookup, above: readonly string[] = []): string[] {
+  const chain = [...above];
   let next: string | undefined = layer;
   while (next !== undefined && !chain.includes(next)) {
     chain.unshift(next);
