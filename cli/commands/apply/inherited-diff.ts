@@ -21,13 +21,22 @@ export async function printInheritedDiff(
 ): Promise<void> {
   for (const { heirs, changes } of sectionsOf(environments, plans)) {
     const layers = heirs.map(({ layer }) => layer.prefix);
-    const described = changes.map(change => describeChange(change, isChangeMasked(masking, layers, change)));
+    // A base has the patterns of all layers over it, so the lowest heirs decide what is masked.
+    const lowest = heirs.flatMap(heir =>
+      heirs.some(other => isBaseOf(other, heir)) ? [] : heir.layer.prefix,
+    );
+    const described = changes.map(change => describeChange(change, isChangeMasked(masking, lowest, change)));
     const heading = colourise('heading', `=== inherited by ${layers.map(quoteIfNeeded).join(', ')}`);
     const output = flags.json
       ? described.map(({ fields }) => JSON.stringify({ type: 'inherited', layers, change: fields }))
       : [heading, ...described.flatMap(({ lines }) => lines)];
     await print(output.join('\n'));
   }
+}
+
+/** False within a cycle of bases, whose chains all have the same length. */
+function isBaseOf(base: Environment, heir: Environment): boolean {
+  return base.after.length < heir.after.length && heir.prefixes.includes(base.layer.prefix);
 }
 
 function sectionsOf(environments: readonly Environment[], plans: readonly LayerPlan[]): Section[] {

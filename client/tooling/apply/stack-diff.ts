@@ -1,6 +1,7 @@
 /*
  * Compares what stacks of layers give their readers before and after a run. Many stacks share their bases, so this merges
- * as little as it can: nothing for a value that is one layer's alone, and excerpts for the other changes.
+ * as little as it can: nothing for a value that is one layer's alone, and otherwise excerpts of the paths at which the top
+ * layer of a stack has data. At all other paths, a stack has the changes of its base.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -49,30 +50,43 @@ export function diffStacks<Compared extends Stack>(
     return { prefix, unshared, paths, shared: new Set(paths).difference(new Set(unshared.map(pathOf))) };
   });
   const ofAll = new Excerpts(sorted.flatMap(({ paths }) => paths));
-  const ofShared = new Excerpts(sorted.flatMap(({ shared }) => [...shared]));
+  const sharedPaths = [...new Set(sorted.flatMap(({ shared }) => [...shared]))];
+  const ofShared = new Excerpts(sharedPaths);
   const unmerged = new Map(
     sorted.map(({ prefix, unshared }) => [prefix, unshared.filter(({ path }) => !ofShared.includes(path))]),
   );
 
+  const mergedChanges = new Map<string, MemberChange[]>();
+  const merge = (layers: readonly LayerTexts[], excerpts = ofAll): FlatMembers =>
+    mergedMembersOf(
+      layers.map(layer => excerpts.of(layer)),
+      parseJson,
+    );
+
   function diff({ before, after }: Stack): StackDiff {
     // Another base may change any member.
     if (!isDeepStrictEqual(before.map(prefixOf), after.map(prefixOf))) {
-      const merge = (layers: readonly LayerTexts[]): FlatMembers => mergedMembersOf(layers, parseJson);
-      return { changes: diffMembers(merge(before), merge(after)), merge };
+      const mergeWhole = (layers: readonly LayerTexts[]): FlatMembers => mergedMembersOf(layers, parseJson);
+      return { changes: diffMembers(mergeWhole(before), mergeWhole(after)), merge: mergeWhole };
     }
-    const merge = (layers: readonly LayerTexts[], excerpts = ofAll): FlatMembers =>
-      mergedMembersOf(
-        layers.map(layer => excerpts.of(layer)),
-        parseJson,
-      );
-    const merged = ofShared.isEmpty ? [] : diffMembers(merge(before, ofShared), merge(after, ofShared));
     const own = after.flatMap(({ prefix }) => unmerged.get(prefix) ?? []);
-    return { changes: [...own, ...merged.filter(isCertain)], merge };
+    return { changes: [...own, ...sharedChangesOf({ before, after })], merge };
   }
 
-  /** An object without an outline is missing from an excerpt that has none of its members, so it may seem to be new. */
-  function isCertain({ path, before, after }: MemberChange): boolean {
-    return (before !== undefined && after !== undefined) || ofShared.includesWhole(path);
+  function sharedChangesOf({ before, after }: Stack): MemberChange[] {
+    if (after.length === 0 || ofShared.isEmpty) return [];
+    return mergedChanges.getOrInsertComputed(JSON.stringify(after.map(prefixOf)), () => {
+      const ofBase = sharedChangesOf({ before: before.slice(0, -1), after: after.slice(0, -1) });
+      const ofTop = new Excerpts([...before.slice(-1), ...after.slice(-1)].flatMap(pathsIn));
+      const excerpts = new Excerpts(
+        [...sharedPaths, ...ofBase.map(pathOf)].filter(path => ofTop.includes(path)),
+      );
+      // An object without an outline is missing from an excerpt that has none of its members, so it may seem to be new.
+      const isCertain = (change: MemberChange): boolean =>
+        (change.before !== undefined && change.after !== undefined) || excerpts.includesWhole(change.path);
+      const merged = excerpts.isEmpty ? [] : diffMembers(merge(before, excerpts), merge(after, excerpts));
+      return [...ofBase.filter(({ path }) => !excerpts.includes(path)), ...merged.filter(isCertain)];
+    });
   }
 
   return stacks.map(stack => ({ ...stack, ...diff(stack) }));
@@ -80,6 +94,26 @@ export function diffStacks<Compared extends Stack>(
 
 const prefixOf = ({ prefix }: LayerTexts): string => prefix;
 const pathOf = ({ path }: MemberChange): string => path;
+
+/** The paths of a layer's keys, and those that only its outlines list. */
+function pathsIn({ prefix, texts }: LayerTexts): string[] {
+  return [...texts].flatMap(([key, text]) => {
+    const path = key.slice(prefix.length);
+    return [path, ...(listedPathsIn(path, text) ?? [])];
+  });
+}
+
+/** The values, nulls and members with a special name that an outline lists. Undefined for any other key. */
+function listedPathsIn(path: string, text: string): string[] | undefined {
+  const directory = directoryOutlinedBy(path);
+  const outline = directory === undefined ? undefined : parseOutline(text);
+  return (
+    outline &&
+    [...outline].flatMap(([member, { name, type }]) =>
+      type !== 'object' || isObjectListed(name, member) ? directory + member : [],
+    )
+  );
+}
 
 /** The owner of a path that several layers use, or whose value may get its name and type from another layer. */
 const SHARED = Symbol('shared');
@@ -113,11 +147,9 @@ class PathOwners {
     for (const [key, text] of texts) {
       const path = key.slice(prefix.length);
       for (const parent of parentsOf(path)) this.#objects.add(parent);
-      const directory = directoryOutlinedBy(path);
-      const outline = directory === undefined ? undefined : parseOutline(text);
-      if (outline === undefined) values.add(path);
-      for (const [member, { name, type }] of outline ?? [])
-        if (type !== 'object' || isObjectListed(name, member)) listed.add(directory + member);
+      const members = listedPathsIn(path, text);
+      if (members === undefined) values.add(path);
+      for (const member of members ?? []) listed.add(member);
     }
     for (const path of listed)
       this.#owners.set(path, (this.#owners.get(path) ?? prefix) === prefix ? prefix : SHARED);

@@ -137,10 +137,15 @@ describe('the diff of a layer over its bases', () => {
     expectChangesOfWholeMerge([base, top], [base, layerOf('/top/', { pool: 2 })]);
   });
 
+  it('lacks the change of an item whose list of properties the layer replaces', () => {
+    const chain = (item: string) => layersOf([{ 'hosts[0]': 'a', 'hosts[1]': item }, { 'hosts[0]': 'c' }]);
+    expect(diffChain(chain('old'), chain('new')).map(({ changes }) => changes.length)).to.deep.equal([1, 0]);
+  });
+
   slow.it('has the changes that a merge of the whole layers has', () => {
     for (let seed = 0; seed < SEEDS; seed += 1) {
       const rng = new Rng(seed);
-      const old = [0, 1, 2].map(() => randomDocument(rng));
+      const old = [0, 1, 2, 3].map(() => randomDocument(rng));
       const next = old.map(document => rng.pick([edited, withOtherValues])(rng, document));
       expectChangesOfWholeMerge(layersOf(old), layersOf(next), `seed ${seed}:`);
     }
