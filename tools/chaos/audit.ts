@@ -75,7 +75,9 @@ export class Audit {
         if (typeof value === 'string') this.#writesById.set(value, write);
       } else if (content != null && 'term' in content && 'vote' in content) {
         const { term, vote } = content as { term: number; vote: string | null };
-        this.#hardStateWrites.push({ ...write, term, vote });
+        // A repeated RequestVote appends the same record again. The vote is durable as soon as the first one is.
+        const last = this.#hardStateWrites.at(-1);
+        if (last?.term !== term || last.vote !== vote) this.#hardStateWrites.push({ ...write, term, vote });
       }
     }
   }

@@ -51,6 +51,12 @@ describe('the durability audit', () => {
     expect(passesAudit(entry(1, 'm1'), sync(1), appended)).to.equal(false);
   });
 
+  it('the audit counts the first write of a vote that a repeated request has written again', () => {
+    const again = [voteWrite(2), sync(2, VOTE), vote];
+    expect(passesAudit(voteWrite(2), sync(1, VOTE), synced(1), ...again)).to.equal(true);
+    expect(passesAudit(voteWrite(2), sync(1, VOTE), ...again)).to.equal(false);
+  });
+
   it('the audit flags a vote that was never persisted', () => {
     expect(passesAudit(vote)).to.equal(false);
   });
