@@ -132,6 +132,7 @@ long.describe('the memory and file descriptors of a real process under hostile i
 
   it('partial lines share a memory budget: a client that exceeds it gets BUSY, but short lines are accepted', async () => {
     await start({ accountLimits: { requests: 16 * MEBIBYTE } });
+    const before = await node.usage();
     const partialLine = `{"op":"ping","id":1${' '.repeat(MEBIBYTE - 1_000)}`;
     const holders: LineClient[] = [];
     for (let n = 0; n < 40; n += 1) {
@@ -152,7 +153,7 @@ long.describe('the memory and file descriptors of a real process under hostile i
     }
     const stillOpen = holders.filter(client => !isClosed(client));
     expect(stillOpen.length).to.be.within(8, 16);
-    expect((await node.usage()).rss).to.be.lessThan(160 * MEBIBYTE);
+    expect((await node.usage()).rss - before.rss).to.be.lessThan(72 * MEBIBYTE);
 
     for (let n = 0; n < 100; n += 1) {
       other.sendBytes('{"op":"ping",');
@@ -172,6 +173,7 @@ long.describe('the memory and file descriptors of a real process under hostile i
 
   it('when unsent replies exceed their limit, the longest-stalled clients are disconnected', async () => {
     await start({ accountLimits: { replies: 4 * MEBIBYTE } });
+    const before = await node.usage();
     const reader = await connect();
     const value = 'v'.repeat(500_000);
     reader.send({ op: 'set', key: '/1', value }, { op: 'set', key: '/2', value });
@@ -188,7 +190,7 @@ long.describe('the memory and file descriptors of a real process under hostile i
     }
     const connections = async () => (await reader.request('status')).connections;
     await eventually('connections beyond the limit are closed', async () => (await connections()) <= 6);
-    expect((await node.usage()).rss).to.be.lessThan(192 * MEBIBYTE);
+    expect((await node.usage()).rss - before.rss).to.be.lessThan(104 * MEBIBYTE);
 
     const last = nonReaders.at(-1);
     last?.socket.resume();
