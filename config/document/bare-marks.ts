@@ -1,29 +1,28 @@
 /*
- * PyYAML finds `404: a.html` under the number 404, and `"404": a.html` under a string. A key has only the text, so the
- * outline marks what had no quotes. A list is one key, and has one mark for its names and one for its values.
+ * PyYAML reads the name in `404: a.html` as a number, and in `"404": a.html` as a string. Keys store only the text, so
+ * the outline marks unquoted names as `bare`. A list is one key, with one mark for all names and one for all values.
  */
 import { isBareString } from './bare-strings.ts';
 import { type Marks, marksOf } from './outline.ts';
 import { isDialectValue, plainScalar } from './plain-scalar.ts';
 import { type ConfigMap, type ConfigNode, Literal } from './tree.ts';
 
-/** Whether a name has quotes in YAML unless it is marked. Without them, `<<` is a merge, and the empty name nothing. */
+/** True if a YAML export quotes this name unless it is marked. `<<` (a merge key) and `""` are always quoted. */
 export function needsMark(name: string): boolean {
   return !isBareString(name) && name !== '' && name !== '<<';
 }
 
-/** For a map that is being built. */
+/** Mutates the map, so call it only while building the map. */
 export function markBareName(map: ConfigMap, name: string): void {
   if (!needsMark(name)) return;
   map.bareNames ??= new Set();
   map.bareNames.add(name);
 }
 
-/** The marks of a member of a YAML file. Undefined if it has none. `isOneKey` is false for an object of several keys. */
+/** The marks for a member of a YAML file, if any. `isOneKey` is false for an object that is stored as several keys. */
 export function bareMarksOf(parent: ConfigMap, name: string, isOneKey: boolean): Marks | undefined {
   const [bare, value] = [parent.bareNames?.has(name), parent.get(name)];
   if (!(isOneKey && (value instanceof Map || Array.isArray(value)))) return bare ? { bare } : undefined;
-  // Whether each of the names and values in question is bare.
   const [names, values] = [new Set<boolean>(), new Set<boolean>()];
   function visit(node: ConfigNode): void {
     if (Array.isArray(node)) node.forEach(visit);
@@ -40,12 +39,12 @@ export function bareMarksOf(parent: ConfigMap, name: string, isOneKey: boolean):
   return marksOf({ bare, bareNames: areAllBare(names), bareValues: areAllBare(values) });
 }
 
-/** The marks that a stored member keeps if its file has no way to show them. A string of such a file is meant as one. */
+/** The stored marks that survive the import of a format such as JSON, which cannot express bare names. */
 export function keptBareMarksOf({ bare, bareNames }: Marks = {}): Marks | undefined {
   return bare || bareNames ? marksOf({ bare, bareNames }) : undefined;
 }
 
-/** The JSON value of a key, with the names and values that its marks exempt from quotes. */
+/** Restores the unquoted names and values in a key's JSON value, according to its marks. */
 export function withBareParts(node: ConfigNode, marks: Marks | undefined): ConfigNode {
   if (!(marks?.bareNames || marks?.bareValues)) return node;
   if (typeof node === 'string') return marks.bareValues && isDialectValue(node) ? plainScalar(node) : node;

@@ -1,17 +1,17 @@
 /*
- * The texts that are strings in YAML without quotes. Readers disagree on that, whatever version they claim: Ruby takes
- * `80,443` for a number and `:8080` for a symbol, and Go takes `0X1F` for 31. So this lists what is safe in Ruby's Psych,
- * Go's yaml.v2 and v3, PyYAML and YAML 1.2. It leaves out little else, since new quotes make `render` run its hook.
+ * Decides which strings need no quotes in YAML. Parsers disagree: Ruby reads `80,443` as a number and `:8080` as a
+ * symbol, and Go reads `0X1F` as 31. These rules are safe for Psych, yaml.v2 and v3, PyYAML and YAML 1.2. They add as
+ * few quotes as possible, because any change to a rendered file runs its hook.
  */
 
-/** Ruby ignores their case as Unicode does. PyYAML refuses a file with a bare `=` or `<<` as a value. */
+/** Ruby matches these with Unicode case folding. PyYAML rejects a bare `=` or `<<` as a value. */
 const KEYWORD = /^(?:|~|null|true|false|y|n|yes|no|on|off|oﬀ|[-+]?\.(?:inf|nan)|e[-+]?\d+|=|<<)$/iu;
 /** A word or a path. Ruby takes `:word` for a symbol, which is what a file for Ruby means by it. */
 const WORD_START = /^(?:[^-+.:\d]|:[a-z_]|:".*"$)/i;
-/** No number and no time has such a character: `512m`, `10.0.0.0/8`, `./logs`. */
+/** A character that cannot occur in a number or a time, as in `512m`, `10.0.0.0/8` or `./logs`. */
 const OTHER_CHARACTER = /[^\da-fotxz.,:_+\- ]/i;
 const TIME_START = /^-?\d{4}-\d\d?-\d\d?(?:$|[t ]+\d+:\d+:)/i;
-/** What makes a text a string, although it starts like a number, and has only the characters of numbers and times. */
+/** Patterns that identify a string even though it has only the characters of numbers and times. */
 const NO_NUMBER = [
   /\..*\./, // 1.2.3, 10.0.0.1:80
   /^(?![-+]?_*0_*[box]).*(?:[a-dfox]|e$|e.*e)/i, // 7d, 1920x1080, a hash

@@ -19,7 +19,6 @@ export function baseKeyOf(layer: string): string {
   return layer + BASE_NAME;
 }
 
-/** The layer whose base this key names; undefined for any other key. */
 export function layerOfBaseKey(key: string): string | undefined {
   return key === BASE_NAME || key.endsWith(`/${BASE_NAME}`) ? key.slice(0, -BASE_NAME.length) : undefined;
 }
@@ -47,7 +46,9 @@ export function parseBase(layer: string, text: string | null | undefined): strin
   return prefixOf(names) + steps.join('/');
 }
 
-/** A layer over its bases, lowest first, followed by the known layers `above` it. A cycle ends where it would repeat. */
+/**
+ * A layer over its bases, lowest first, followed by the known layers `above` it. A cycle ends where it would repeat.
+ */
 export function chainOf(layer: string, textOf: TextLookup, above: readonly string[] = []): string[] {
   const chain = [...above];
   let next: string | undefined = layer;
@@ -64,8 +65,8 @@ export function layerAround(key: string, textOf: TextLookup): string | undefined
 }
 
 /**
- * The text for the copy of a base key. It names the copy of the base, or the base itself if that stays behind. Undefined
- * if the layer is copied onto one of its bases, which must not inherit from itself.
+ * The value for the copy of a base key. It points to the copy of the base, or to the original if the base is not
+ * copied. Undefined if the layer is copied onto one of its own bases, which would create a cycle.
  */
 export function copyBaseKey(
   key: string,

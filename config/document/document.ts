@@ -1,18 +1,17 @@
 /*
- * A prefix is a nested document. This file turns keys into the document, and `flatten.ts` a document into keys.
+ * Builds a nested document from the keys of a prefix. `flatten.ts` does the reverse.
  *
- * - An object is the keys below its path: `db: {host: x}` is `db/host`. A slash in a name is stored as it is.
- * - A string is its text. A number, a boolean and a whole list are one JSON text.
- * - A null and an empty object have no key. Without an outline, the placeholders `null` and `{}` may stand for them.
- * - An object, even the whole document, may also be one JSON value at its path. A value hides the keys below its
- *   path, unless it is `null` or `{}`.
+ * - An object is the keys below its path: `db: {host: x}` is `db/host`. A slash in a name is not escaped.
+ * - A string is stored as its text. A number, a boolean or a whole list is stored as JSON.
+ * - A null or an empty object has no key. Without an outline, the placeholder `null` or `{}` may stand for it.
+ * - An object, even the whole document, may also be one JSON value. A value hides the keys below its path, unless it is
+ *   a placeholder.
  *
- * Several documents can thus have the same keys. In an object that has an outline (`outline.ts`), the outline decides
- * between them, and every value hides the keys below it. Elsewhere a `Shape` is used to guess.
+ * The mapping is ambiguous: several documents have the same keys. In an object with an outline (`outline.ts`), the
+ * outline resolves the ambiguity, and even a placeholder hides the keys below it. Elsewhere a `Shape` guides a guess.
  *
- * A `null` or `{}` with keys below it is the one case on which readers differ, each as it was released: a schema checks
- * the keys (`visibleText`), and the other readers have options (config/engine/read.ts). So a plan
- * removes such a placeholder when it adds a member, and otherwise reports it.
+ * For compatibility, readers differ on a placeholder with keys below it: a schema checks the keys (`visibleText`), and
+ * the others follow `READERS` in config/engine/read.ts. A plan therefore removes the placeholder when it adds a member.
  */
 import { isObject } from '../../src/wire/json.ts';
 import { textsByPathOf } from './key-texts.ts';
@@ -36,18 +35,20 @@ import {
   unlessTooComplex,
 } from './tree.ts';
 
-/** Whether a text stands for a member that has no keys. */
+/** Whether a text stands for a null or an empty object. */
 export function isPlaceholder(text: string | undefined): boolean {
   return text === 'null' || text === '{}';
 }
 
-/** Whether the text of `/app` is meant as the document of `/app/`. Otherwise it is an unrelated value, such as a title. */
+/**
+ * Whether the text of `/app` is meant as the document of `/app/`. Otherwise it is an unrelated value, such as a title.
+ */
 function canBeDocument(text: string, { types }: Shape): boolean {
   if (/^\s*[[{]/.test(text) || !allowsType(types, 'object')) return true;
   return allowsType(types, jsonTypeOf(readValue(text, types)));
 }
 
-/** One path in a document: a stored text, members, or both. Only the root and a null of an outline have neither. */
+/** One path in a document. It has a stored text, members, or both, unless it is the root or a null in an outline. */
 export class DocumentNode {
   readonly key: string;
   readonly shape: Shape;
@@ -55,11 +56,10 @@ export class DocumentNode {
   members: Map<string, DocumentNode> | undefined;
   /** Whether this node or its parent has an outline. */
   isExact = false;
-  /** The outline by which the members were read. */
+  /** The outline of this object. */
   outline: Outline | undefined;
-  /** The type that the outline of the parent lists. */
+  /** The type and the marks that the parent's outline records for this node. */
   type: MemberType | undefined;
-  /** The marks with which that outline lists it. */
   marks: Marks | undefined;
 
   constructor(key: string, shape: Shape) {
@@ -72,12 +72,12 @@ export class DocumentNode {
     return this.marks?.blank === true;
   }
 
-  /** A null of an outline lasts until a key is written at its path or below it. */
+  /** True for a null that only an outline records. A key at or below its path replaces that null. */
   get isKeylessNull(): boolean {
     return this.type === 'null' && this.text === undefined && this.members === undefined;
   }
 
-  /** Whether an outline says how to read the value, so that the shape is not consulted. */
+  /** Whether an outline gives the type, which then takes precedence over the shape. */
   get isTyped(): boolean {
     return this.type === 'null' ? this.isKeylessNull : this.type !== undefined;
   }
@@ -106,7 +106,7 @@ export class DocumentNode {
     return tree === undefined ? text : tree;
   }
 
-  /** A listed string stays one whatever is written to it. A member of another type takes any JSON. */
+  /** A member that is listed as a string is always a string. Any other member is parsed as JSON if possible. */
   #read(text: string): unknown {
     if (this.type === 'string') return text;
     const literal = this.#literalOf(text);
@@ -120,7 +120,6 @@ export class DocumentNode {
   }
 }
 
-/** The nested document that is built from keys with a common prefix. */
 export class Document {
   readonly root: DocumentNode;
   readonly #prefix: string;
@@ -132,7 +131,7 @@ export class Document {
     this.root = new DocumentNode(rootKeyOf(prefix), shape);
   }
 
-  /** Adds a key that has the prefix, or is its `rootKeyOf`. An outline adds its object, and the nulls in that. */
+  /** Adds a key that has the prefix or is its `rootKeyOf`. An outline adds its object and the nulls that it lists. */
   add(key: string, text: string): void {
     const directory = directoryOutlinedBy(key);
     const outline = directory === undefined ? undefined : this.#outlines(directory);
@@ -147,7 +146,7 @@ export class Document {
     return key !== this.root.key || key.startsWith(this.#prefix) || canBeDocument(text, this.root.shape);
   }
 
-  /** Adds the object of a directory with an outline. Returns false for one such as `/app/web_` in `/app/`, which is none. */
+  /** Adds the object that an outline describes. Returns false for a partial name, such as `/app/web_` in `/app/`. */
   addObject(directory: string): boolean {
     if (directory !== this.#prefix && !directory.endsWith('/')) return false;
     const node = this.nodeAt(rootKeyOf(directory));
@@ -181,8 +180,8 @@ export class Document {
 }
 
 /**
- * The paths that one key covers: those of the members if its value is a JSON object, and otherwise its own. Patterns
- * and diffs use them to treat both ways of storing an object alike.
+ * Expands a JSON object into the paths and texts of its members. Any other value keeps its own path. This lets patterns
+ * and diffs treat an object alike, whether it is stored as keys or as one value.
  */
 export function expandValue(path: string, text: string): ReadonlyMap<string, string> {
   const value = readValue(text, new Set(['object']));

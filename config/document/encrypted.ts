@@ -1,6 +1,6 @@
 /*
- * What a policy encrypts. Clients encrypt exactly these parts of a value, and nodes reject a value in which one of them
- * is plain text. Nothing here is cryptography: a node has no key, and sees only that a text has the form of an age file.
+ * The encryption settings of a policy. Clients encrypt exactly the parts of a value that these select, and nodes reject
+ * a value in which such a part is plain text. A node has no key, so it only checks for the form of an age file.
  */
 
 import { isJsonList, isJsonObject, jsonMembersOf, MAX_MEMBER_KEY_CHARS } from './json-members.ts';
@@ -36,7 +36,7 @@ export function isCiphertext(text: string): boolean {
   return AGE_FILE.test(text);
 }
 
-/** Whether a pattern of `encrypt` matches a key or names something below it. A ciphertext there is a whole value. */
+/** Whether an `encrypt` pattern matches a key or a path below it. Ciphertext at such a key covers the whole value. */
 export function encryptsKey(policies: readonly EncryptionPolicy[], key: string): boolean {
   return (
     matches(policies, 'encrypt', key, matchesKeyPattern) || matches(policies, 'encrypt', key, reachesBelow)
@@ -80,12 +80,12 @@ export function encryptedParts(
   for (let step = search.next(); ; step = search.next()) if (step.done) return step.value;
 }
 
-/** The parts of a value for which a node rejects it. */
+/** The parts of a value that must be ciphertext but are not. A node rejects such a write. */
 export function plainParts(policies: readonly EncryptionPolicy[], key: string, value: string): ValuePart[] {
   return encryptedParts(policies, key, value).filter(({ text }) => !isCiphertext(text));
 }
 
-/** The first of `plainParts`, in steps. It keeps no other part, since a value can have half a million. */
+/** Finds the first of `plainParts`, with pauses. It retains no other part, since a value can have half a million. */
 export function* findPlainPart(
   policies: readonly EncryptionPolicy[],
   key: string,
@@ -97,10 +97,10 @@ export function* findPlainPart(
 }
 
 /**
- * `encryptedParts`, with a pause after each member. It leaves out the members for which `isKept` is false.
+ * Like `encryptedParts`, but yields after each member, and drops the members for which `isKept` is false.
  *
  * - The value of a key that matches a pattern is one part.
- * - Otherwise, each member of a JSON object or list is treated as the key that it stands for, such as `users/0/password`.
+ * - Otherwise, each member of a JSON object or list is treated as a key, such as `users/0/password`.
  * - Any other value of `db` may hold `db/password` in an unknown format, so that pattern makes it one part.
  * - `null`, `{}` and outlines only describe the structure of a document, and stay plain.
  */

@@ -1,8 +1,8 @@
 /*
- * Converts a document to keys and outlines. `document.ts` describes the mapping, and implements the reverse direction.
+ * Converts a document to keys and outlines. `document.ts` describes the mapping and implements the reverse.
  *
- * What is stored keeps its meaning. So the result depends on the stored keys wherever an export of those has a spelling
- * that could also mean something else, such as a string for an object that is one JSON value.
+ * Importing an export must change nothing. Some exported forms are ambiguous, such as a string for an object that is
+ * stored as one JSON value, so the result also depends on the stored keys.
  */
 import { parseJson as parseOrUndefined } from '../../src/wire/json.ts';
 import { LARGE_LIMITS } from '../../src/wire/limits.ts';
@@ -53,22 +53,22 @@ export interface FlatDocument {
 export interface Destination {
   /** The texts that are stored there now, by path. */
   readonly stored?: ReadonlyMap<string, string>;
-  /** Set if the document is an export in this format that a user has edited. It records only what it needs. */
+  /** The format, if the document is an edited export. An edit adds outlines only where readers need them. */
   readonly editedAs?: 'yaml' | 'json' | undefined;
-  /** Set for a format that quotes every name or none, so that a name stays bare in YAML if it is stored so. */
+  /** Set for a format that cannot express bare names, such as JSON. The stored `bare` marks are then kept. */
   readonly keepsBareNames?: boolean | undefined;
   /** Whether the stored members that the document lacks will be removed. */
   readonly prunes?: boolean | undefined;
   /** Whether a YAML name without a value is the empty string, and not null. */
   readonly hasEmptyStrings?: boolean | undefined;
-  /** Whether readers do not guess a number or a boolean for this text of a path. Only an edit asks. */
+  /** Whether readers treat this text as a secret, and so never guess a number or a boolean. Used only for edits. */
   readonly isSecret?: ((path: string, text: string) => boolean) | undefined;
-  /** The text that stands for a stored value. Inside a stored JSON object it is replaced here, since it gets no key. */
+  /** The mask that means "keep the stored value". Only masks inside a stored JSON object are resolved here. */
   readonly keptValue?: string;
   readonly parseJson?: JsonParser;
 }
 
-/** What is recorded of an object whether or not it needs that. */
+/** Whether an object always gets an outline and an order, or only when readers need them. */
 interface Records {
   readonly outline: boolean;
   readonly order: boolean;
@@ -80,11 +80,11 @@ interface Slot {
   readonly memberPath: string;
   readonly shape: Shape;
   readonly depth: number;
-  /** Those of the object that has the member. */
+  /** The setting of the parent object. */
   readonly records: Records;
 }
 
-/** The keys of a document. Throws a `DocumentError`. */
+/** Throws a `DocumentError` if the document cannot be stored as keys. */
 export function flatten(
   document: ConfigMap,
   shape: Shape = ANY_SHAPE,
@@ -163,9 +163,9 @@ class Flattener {
     this.texts.add(outlineKeyOf(directory), text);
   }
 
-  /** An edit goes on recording what was recorded. A new object in it follows its parent. */
+  /** An edit keeps recording whatever the stored object records. A new object follows its parent. */
   #recordsOf(directory: string, outer: Records): Records {
-    // Readers take an outline below a stored empty name, as in `a//b/`, for that of a member named `/b`.
+    // Add no outline below an empty name, as in `a//b/`: readers would attribute it to a member named `/b`.
     if (directory.includes('//') && this.#stored.hasKeysIn(directory) && !this.#stored.outlineOf(directory))
       return { outline: false, order: false };
     if (this.#destination.editedAs === undefined) return { outline: true, order: true };
@@ -182,7 +182,7 @@ class Flattener {
     return bareMarksOf(parent, name, this.texts.byPath.has(directory + memberPath));
   }
 
-  /** An editor shows a `False` without a type in quotes. Listing it as a string would make it true for readers of `render`. */
+  /** The editor shows an untyped `False` in quotes. Recording a string would stop `render` from writing a boolean. */
   #staysUntyped(node: ConfigNode, { name, bare }: Member, { directory, memberPath }: Slot): boolean {
     if (this.#destination.editedAs === undefined || typeof node !== 'string' || name !== memberPath || bare)
       return false;
@@ -206,7 +206,7 @@ class Flattener {
       this.ambiguities.push({ literal: node, path, text: node.spelling, place: [] });
       return node;
     }
-    // Without an outline, `0644` has been a string. A word has been open to the type of a lower layer, and stays so.
+    // A stored `0644` without an outline is a string. A stored `no` may take its type from a lower layer.
     const listed = this.#stored.outlineOf(directory)?.get(memberPath);
     return (listed === undefined ? !node.isWord : listed.type === 'string') ? node.spelling : node;
   }
@@ -239,12 +239,12 @@ class Flattener {
     return { type: 'null', ...((isWrittenBlank || staysBlank) && { blank: true }) };
   }
 
-  /** Someone reads an object that is stored as one JSON value from that key, so it stays one. */
+  /** An object that is stored as one JSON value stays that way, since programs may read that key. */
   #addMap(object: ConfigMap, slot: Slot): void {
     const { directory, memberPath, shape, depth, records } = slot;
     const path = directory + memberPath;
     const stored = this.#storedObjectAt(slot);
-    // A placeholder gives way to members.
+    // A stored `{}` is only a placeholder, so new members get keys of their own.
     if (stored === undefined || (stored.size === 0 && object.size > 0))
       this.addObject(object, `${path}/`, shape, depth + 1, records);
     else {
@@ -253,10 +253,10 @@ class Flattener {
     }
   }
 
-  /** Whether a string is how an export shows a stored text that readers take for JSON. */
+  /** Whether a string is just the exported form of a stored JSON value. */
   #isExportedJson(text: string, { directory, memberPath, shape, depth }: Slot): boolean {
     if (text !== this.#stored.jsonAt(directory, memberPath)) return false;
-    // Beside an outline, an editor has shown the JSON itself, so the quotes are the user's.
+    // In an object with an outline, the editor shows JSON unquoted, so the user must have added the quotes.
     if (this.#destination.editedAs && this.#stored.outlineOf(directory)) return false;
     const value = readValue(text, shape.types);
     if (!Array.isArray(value)) return typeof value !== 'string' && unquotedValue(text) === text;

@@ -1,10 +1,10 @@
 import { isObject, parseJson } from '../../src/wire/json.ts';
 import { trimName } from './shape.ts';
 
-/** The keys of deeply nested members are far longer than their JSON. Beyond this total, a value counts as a whole. */
+/** Member keys grow with the nesting depth. If their total length exceeds this, the value is treated as one part. */
 export const MAX_MEMBER_KEY_CHARS = 16 * 1_048_576;
 
-/** A value inside a JSON object or list that is not searched further. */
+/** A leaf of a JSON object or list. */
 export interface JsonMember {
   /** The key that the member would have if everything were stored as keys. An item of a list is named by its index. */
   readonly key: string;
@@ -22,9 +22,9 @@ export function isJsonList(text: string): boolean {
 }
 
 /**
- * The members of the JSON object or list in a key, in the order of the text, which must be valid. Unlike `JSON.parse`,
- * this also finds a member whose name is repeated later. A list for which `isWhole` holds is one member. A key takes
- * time in proportion to its length, so `isWanted` can leave members out by the position of their text.
+ * Yields the leaves of a valid JSON object or list, in text order. Unlike `JSON.parse`, it also finds members with
+ * duplicate names. A list for which `isWhole` is true counts as one leaf. Building a key is costly, so `isWanted` can
+ * skip a leaf by its offset.
  */
 export function* jsonMembersOf(
   key: string,
@@ -34,7 +34,7 @@ export function* jsonMembersOf(
     isWanted = () => true,
   }: { isWhole?(key: string): boolean; isWanted?(start: number): boolean } = {},
 ): Generator<JsonMember> {
-  /** The name or index in each object or list around the position. A key for each would take ten times the memory. */
+  /** The names and indexes that lead to the current position. A stack of full keys would take ten times the memory. */
   const path: (string | number)[] = [];
   const currentKey = () => (path.length === 0 ? key : `${key}/${path.join('/')}`);
   let at = search(text, /\S/g, 0);

@@ -8,7 +8,7 @@ export function matchesKeyPattern(pattern: string, path: string): boolean {
   return matchesWhole(wanted, actual) || matchesWhole(`${directory}*`, actual);
 }
 
-/** Whoever writes `*password` or `db.host` expects it to cover `DB_PASSWORD` or `db/host`, but it does not. */
+/** True if a pattern fails only because of case or a dot, as `*password` does for `DB_PASSWORD`. */
 export function missesNarrowly(pattern: string, path: string): boolean {
   const covers = (wanted: string, actual: string) =>
     matchesKeyPattern(wanted, actual) || reachesBelow(wanted, actual);
@@ -44,7 +44,10 @@ export function reachesBelow(pattern: string, path: string): boolean {
   return pattern.replace(/^\//, '').startsWith(`${path.replace(/^\//, '')}/`);
 }
 
-/** Whether a pattern ends in the name of a key, as `*token` and `pin` do. `db`, `db/*` and `*token*` may cover others too. */
+/**
+ * Whether a pattern ends in the name of a key, as `*token` and `pin` do. `db`, `db/*` and `*token*` may cover others
+ * too.
+ */
 export function endsInNameOf(pattern: string, path: string): boolean {
   return !pattern.endsWith('*') && matchesWhole(pattern.replace(/^\//, ''), path.replace(/^\//, ''));
 }

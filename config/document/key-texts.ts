@@ -1,4 +1,3 @@
-/* The keys that a document is converted to. */
 import { jsonTextOf } from './json-text.ts';
 import { trimName } from './shape.ts';
 import { type ConfigMap, checkDepth, DocumentError } from './tree.ts';

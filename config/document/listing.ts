@@ -1,6 +1,6 @@
 /*
- * An outline is for readers of documents. A program that maps the keys of a prefix to settings would take one for a
- * setting, so listings and watches leave it out. The name alone decides, since a list of keys or a removal has no value.
+ * Listings and watches omit outlines, because a program that maps keys to settings would mistake them for settings.
+ * Only the name is tested, since key-only listings and removal events have no value.
  */
 import { OUTLINE_NAME } from './outline.ts';
 
@@ -8,7 +8,7 @@ export function hasOutlineName(key: string): boolean {
   return key.endsWith(OUTLINE_NAME);
 }
 
-/** Which keys a listing or a watch of a prefix shows. Outlines are in that of the whole store, and of their own key. */
+/** Filters a listing or a watch. Outlines are shown only for the whole store, or when requested by name. */
 export function listingFilter(prefix: string): (key: string) => boolean {
   return prefix === '' || hasOutlineName(prefix) ? () => true : key => !hasOutlineName(key);
 }

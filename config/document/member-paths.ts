@@ -30,8 +30,8 @@ export function memberPathsOf(object: ConfigMap, fixed: ReadonlyMap<string, stri
 }
 
 /**
- * The paths of the names that an export has made up for stored keys, and that no outline can list. It spells the keys
- * below the value `log` as `log/`, and the key `dir/` as the member `""` of `dir`.
+ * Maps the synthetic names of an export, which no outline can list, to their paths. An export shows the keys below the
+ * value `log` under the name `log/`, and the key `dir/` as the member `""` of `dir`.
  */
 export function unlistedPathsOf(
   object: ConfigMap,

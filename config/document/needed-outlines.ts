@@ -29,16 +29,13 @@ export function isEvident(
   return type === (isString ? 'string' : guessTypeOf(after));
 }
 
-/** Such as a date. */
+/** True for an unquoted value that is a string in JSON, such as a date. */
 function isStringLiteral(text: string): boolean {
   const node = plainScalar(text);
   return node instanceof Literal && node.text.startsWith('"');
 }
 
-/**
- * Whether the names of an object without a recorded order differ from the order of its export. A name that is added to
- * a stored object may stand anywhere.
- */
+/** Whether an edit has reordered an object that has no recorded order. The position of a new member is ignored. */
 export function isReordered(
   members: ReadonlyMap<string, Member>,
   directory: string,

@@ -1,4 +1,4 @@
-/* What a change of an outline means to a user: the members whose type or name changes. */
+/* Describes a change of an outline for a diff: which members change their type, name or order. */
 
 import { byCodePoint } from '../../src/wire/key-order.ts';
 import { truncateText } from '../../src/wire/text.ts';
@@ -23,12 +23,12 @@ export interface TextChange {
 export type MemberTexts = (key: string) => TextChange | undefined;
 
 const MAX_VALUE_CHARS = 40;
-/** The marks that are a difference. */
+/** The marks that diffs report. */
 const VISIBLE_MARKS = ['blank', 'bare', 'bareNames', 'bareValues'] as const;
 
 /**
- * A value as diffs compare it. An outline lists the same value as `strict` if it comes from JSON, but not if it comes
- * from YAML or was imported by 0.7.0. That is no difference.
+ * Normalises a value for comparison by dropping `strict` marks. The same value has that mark if it was imported from
+ * JSON, but not if it came from YAML or from release 0.7.0.
  */
 export function comparableValue<Text extends string | null | undefined>(
   key: string,
@@ -45,11 +45,11 @@ export function areDifferent(key: string, first: string | null | undefined, seco
 }
 
 /**
- * The outlines among these changes that only record what was never recorded: the types of stored keys, their order, that
- * a null was a YAML name without a value, or that something had no quotes. No stored outline contradicts them.
+ * Finds the outlines that only add information about existing members: types, order or marks. Such a change contradicts
+ * no stored outline, and so is not a difference.
  */
 export function findFirstRecords(changes: ReadonlyMap<string, TextChange>): Set<string> {
-  // An object without keys exists only as its outline. If that has a member with a key, the key shows whether it is new.
+  // An empty object exists only as its outline, so creating that outline is a real change.
   const isNewEmptyObject = (directory: string): boolean => {
     const { before, after } = changes.get(outlineKeyOf(directory)) ?? {};
     const members = before === null ? parseOutline(after) : undefined;
@@ -107,7 +107,7 @@ export class OutlineChange {
     });
   }
 
-  /** Undefined unless the key holds an outline wherever it exists. */
+  /** Undefined unless each side is an outline or is absent. */
   static of(key: string, change: TextChange): OutlineChange | undefined {
     const directory = directoryOutlinedBy(key);
     if (directory === undefined) return undefined;
@@ -122,7 +122,7 @@ export class OutlineChange {
     return this.#paths.map(path => this.directory + path);
   }
 
-  /** Lines such as `port: 80 → "80"`. A member is left out if its own key shows all that has changed. */
+  /** Returns lines such as `port: 80 → "80"`. It omits a member if the diff of its key already shows the change. */
   describe(textsOf: MemberTexts): string[] {
     const lines = this.#paths.flatMap(
       path => this.#describeMember(path, textsOf(this.directory + path)) ?? [],

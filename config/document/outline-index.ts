@@ -1,4 +1,4 @@
-/* The outlines among some keys, by the key of each member. In this form they can be merged and copied like values. */
+/* Indexes outlines by the key of each member, so that their entries can be merged and copied like values. */
 import { needsMark } from './bare-marks.ts';
 import {
   directoriesOf,
@@ -69,8 +69,8 @@ export class OutlineIndex {
 }
 
 /**
- * What the outlines outside a selection say about the keys in it, as the outlines for a copy of those keys.
- * `copyOf` gives the new name of a selected key, and undefined for any other.
+ * Builds the outlines for a copy of some keys, from the entries that the enclosing outlines have for those keys.
+ * `copyOf` gives the new name of a copied key, and undefined for any other.
  */
 export function copyOuterOutlines(
   outer: ReadonlyMap<string, string>,
@@ -85,7 +85,7 @@ export function copyOuterOutlines(
     const directory = keepsName ? newKey.slice(0, -path.length) : (directoriesOf(newKey).at(-1) ?? '');
     const name = keepsName ? member.name : newKey.slice(directory.length);
     const marks = marksOf({ ...member, bare: member.bare && needsMark(name) });
-    // An object that is listed only for its position has nothing to take along.
+    // An object that is listed only for its position needs no entry in the copy.
     if (member.type !== 'object' || marks.bare || (keepsName && isObjectListed(name, path)))
       copy.members.set(newKey, {
         type: member.type,

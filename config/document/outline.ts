@@ -1,18 +1,17 @@
 /*
- * An outline records what the keys of one object lose: the type of each member, and the names that differ from their
- * paths. It is an ordinary key beside those members, so history, permissions, backups and copies carry it with them.
+ * An outline is the metadata of one object. It records what flat keys lose: the type of each member, the order, and
+ * names that differ from their paths. It is stored as an ordinary key beside the members, so history, permissions,
+ * backups and copies need no special case.
  *
  *     /app/python              3.10
  *     /app/api/search          20
  *     /app/.raftline-outline   {"api/search":{"name":"/api/search","type":"number"},"python":"string","user":"null"}
  *
- * A null has no key. Nor has an object, which is listed only if its name needs that, since it has an outline itself.
+ * Names are unique within an outline. A null exists only as an entry. A nested object has its own outline, and is
+ * listed only for its name, position or marks. An entry may outlive its key, since a plain `remove` leaves it there.
  *
- * An outline may also record the order of a file. Each member, even an object, then has a position, which clients and
- * nodes of 0.7.0 ignore: {"admin":{"name":"admin","type":"string","position":0}}
- * They also ignore `"strict":true`, with which a YAML export tags a number such as `1e-05`, and quotes a time.
- * Those of 0.14.0 ignore `"blank":true`, and those of 0.15.0 the marks for YAML without quotes, such as `"bare":true`.
- * An unknown type would make the whole outline invalid for them.
+ * To extend the format, add a field: older releases ignore unknown fields, but an unknown type invalidates the whole
+ * outline for them.
  */
 
 import { isObject, parseJson } from '../../src/wire/json.ts';
@@ -31,11 +30,11 @@ export interface Member {
   readonly type: MemberType;
   /** Its place among its siblings, if the order is recorded. Members without a position follow those that have one. */
   readonly position?: number;
-  /** Whether it is, or its list has, a `StrictLiteral`. The same text from a YAML file may be a commit id, and is left as it is. */
+  /** Set if a YAML export must tag or quote this value, or an item of it. See `StrictLiteral`. */
   readonly strict?: true;
   /** Whether a null was a YAML name without a value. Unlike a written null, that erases no members. */
   readonly blank?: true;
-  /** Whether its name, such as `404` or `on`, had no quotes in YAML. With them, a reader would find it under another type. */
+  /** Set if the name, such as `404` or `on`, was unquoted in YAML. Quotes would change its type for some parsers. */
   readonly bare?: true;
   /** Whether its JSON value has such names, and none of them had quotes. */
   readonly bareNames?: true;
@@ -46,7 +45,6 @@ export interface Member {
 const MARKS = ['strict', 'blank', 'bare', 'bareNames', 'bareValues'] as const;
 export type Marks = Pick<Member, (typeof MARKS)[number]>;
 
-/** The marks that are set, in the order in which an outline has them. */
 export function marksOf(fields: { readonly [Name in keyof Marks]?: unknown }): Marks {
   return Object.fromEntries(MARKS.flatMap(name => (fields[name] === true ? [[name, true]] : [])));
 }
@@ -117,7 +115,7 @@ function memberOf(path: string, entry: unknown): Member | undefined {
   return hasMarks(fields as Marks) ? { ...member, ...marksOf(fields as Marks) } : member;
 }
 
-/** Equal outlines have the same text, so that importing a file again writes nothing. */
+/** The text is canonical, so that importing a file again writes nothing. */
 export function formatOutline(outline: Outline): string {
   const entries = [...outline]
     .sort(([a], [b]) => byCodePoint(a, b))
@@ -138,8 +136,8 @@ export function recordedOrderOf(members: Iterable<Member>): string[] {
 }
 
 /**
- * Applies the order of `upper` to that of `lower`. A name that only `lower` has keeps its place. A new name goes before
- * the next one that both have, or else last, so `[x, any]` over `[a, any]` gives `[a, x, any]`.
+ * Merges two orders. A name that only `lower` has keeps its place. A new name goes before the next shared name, or else
+ * last, so `[x, any]` over `[a, any]` gives `[a, x, any]`.
  */
 export function mergeOrders(lower: readonly string[], upper: readonly string[]): string[] {
   const [inLower, inUpper] = [new Set(lower), new Set(upper)];
@@ -156,19 +154,20 @@ export function mergeOrders(lower: readonly string[], upper: readonly string[]):
 }
 
 /**
- * The order in which a reader sees `upper` over `lower`. It is that of `mergeOrders`, except that no name passes one that
- * only `lower` has. The first rule that matches often wins, and an override must not disable a rule that it does not name.
+ * The order that readers see for the layer `upper` over `lower`. Unlike in `mergeOrders`, no name moves past a name
+ * that only `lower` has. In a list of rules the first match often wins, and an override must not shadow a rule that it
+ * does not mention.
  */
 export function overrideOrder(lower: readonly string[], upper: readonly string[]): string[] {
   const inUpper = new Set(upper);
-  // A name that only `lower` has is a run of its own, and the shared names between two of those are one run.
+  // Split `lower` into runs: one for each name that only `lower` has, and one for the shared names in between.
   const runByName = new Map<string, number>();
   let run = 0;
   for (const name of lower) {
     runByName.set(name, inUpper.has(name) ? run : run + 1);
     if (!inUpper.has(name)) run += 2;
   }
-  // A new name joins the run of the next one that both have.
+  // A new name joins the run of the next shared name.
   for (const name of upper.toReversed()) {
     run = runByName.get(name) ?? run;
     runByName.set(name, run);
@@ -186,7 +185,7 @@ export function outlinesIn(textOf: (key: string) => string | null | undefined): 
     const known = parsed.get(directory);
     if (known !== undefined || parsed.has(directory)) return known;
     const text = textOf(outlineKeyOf(directory));
-    // A directory without an outline gets no entry, since a large prefix has very many of those.
+    // Misses are not cached, since a large prefix may have very many directories without an outline.
     if (typeof text !== 'string') return undefined;
     const outline = byText.getOrInsertComputed(text, () => parseOutline(text));
     parsed.set(directory, outline);

@@ -32,7 +32,7 @@ export class PathPatterns {
 }
 
 function membersMatching(pattern: string, path: string, value: string | null): Map<string, string> {
-  // A list has no paths inside it, but `db/*` is meant to cover whatever `db` holds.
+  // `expandValue` does not expand a list, but `db/*` should cover a list at `db` too.
   const isMatch = ([member, text]: [string, string]) =>
     matchesKeyPattern(pattern, member) || (/^\s*[[{]/.test(text) && reachesBelow(pattern, member));
   return new Map(value === null ? [] : [...expandValue(path, value)].filter(isMatch));

@@ -45,7 +45,7 @@ export function splitKey(prefix: string, key: string, root: Shape, outlines: Out
   const outlineAfter = (end: number) =>
     outlines(end === path.length ? `${key}/` : key.slice(0, key.length - path.length + end + 1));
   const steps: PathStep[] = [];
-  /** The rest of the last guess, which holds until an outline is reached. */
+  /** The remaining steps of the last guess. They apply until an outline is reached. */
   let guessed: PathStep[] = [];
   for (let last = { shape: root, end: -1 }; last.end < path.length; last = steps.at(-1) as PathStep) {
     const start = last.end + 1;
@@ -136,7 +136,6 @@ function declaresLongerName(path: string, start: number, parent: Shape): boolean
   return false;
 }
 
-/** The shape at a path. */
 export function shapeAt(path: string, root: Shape): Shape {
   return (splitPath(path, root).at(-1) as PathStep).shape;
 }

@@ -13,7 +13,9 @@ const OTHER_TYPES = [
   /^[-+]?\d[\d_]*(?::[0-5]?\d)+(?:\.\d*)?$/,
   /^\d{4}-\d\d?-\d\d?(?:[Tt ]\d\d?:\d\d:\d\d(?:\.\d*)?(?: ?(?:Z|[-+]\d\d?(?::\d\d)?))?)?$/,
 ];
-/** The numbers of JSON, TOML and YAML 1.2 that YAML 1.1 takes for strings: its floats need a dot and a signed exponent. */
+/**
+ * The numbers of JSON, TOML and YAML 1.2 that YAML 1.1 takes for strings: its floats need a dot and a signed exponent.
+ */
 const FLOAT_OF_YAML_1_2 = /^[-+]?(?:[\d_]+[eE][-+]?\d+|[\d_]*\.[\d_]*[eE]\d+)$/;
 /** A text that starts like a number, and that YAML's syntax allows without quotes. */
 const NUMBER_LIKE = /^[-+.]*\d(?:[\w.,+-]|[: ](?=[\w+-]))*$/;
@@ -44,7 +46,7 @@ function standardScalar(text: string): string | Literal {
   return OTHER_TYPES.some(pattern => pattern.test(text)) ? new Literal(JSON.stringify(text), text) : text;
 }
 
-/** Marks a value whose file leaves no doubt about its type, if it is a number that needs a tag in YAML 1.1. */
+/** Wraps a number such as `1e-05`, which YAML 1.1 reads as a string, so that a YAML export tags it as a float. */
 export function withFloatTag<Node extends ConfigNode>(node: Node): Node | StrictLiteral {
   const needsTag = node instanceof Literal && FLOAT_OF_YAML_1_2.test(node.spelling);
   return needsTag ? new StrictLiteral(node.text, node.spelling) : node;

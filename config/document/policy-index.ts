@@ -9,7 +9,7 @@ interface Prefixed {
 interface IndexEntry extends Prefixed {
   /** Its position in the list. */
   readonly position: number;
-  /** The last entry before it whose prefix begins its own. */
+  /** The nearest earlier entry whose prefix is a prefix of this one. */
   readonly outer: IndexEntry | undefined;
 }
 
@@ -19,8 +19,8 @@ const MAX_SCANNED_POLICIES = 16;
 const indexes = new WeakMap<readonly Prefixed[], readonly IndexEntry[]>();
 
 /**
- * The policies whose prefix begins the key or begins with it, in the order of the list. No other policy applies to the
- * key or to a member of its value. A long list is indexed on first use, so pass the same list for each key.
+ * The policies that can apply to a key or to a member of its value, in list order: those whose prefix starts the key,
+ * or starts with the key. A long list is indexed on first use, so pass the same array for each key.
  */
 export function policiesNear<Policy extends Prefixed>(policies: readonly Policy[], key: string): Policy[] {
   if (policies.length <= MAX_SCANNED_POLICIES)
@@ -44,12 +44,12 @@ function indexOf(policies: readonly Prefixed[]): readonly IndexEntry[] {
   const index: IndexEntry[] = [];
   for (const { prefix, position } of sorted)
     index.push({ prefix, position, outer: enclosing(index.at(-1), prefix) });
-  // A policy that was added to the list later would be missed, and its secrets shown.
+  // Freeze the list: the index would miss a policy that was added later, and its secrets would be shown.
   indexes.set(Object.freeze(policies), index);
   return index;
 }
 
-/** Any prefix of a key also begins the last entry that sorts before the key. */
+/** Finds the longest prefix of `key`. It must also be a prefix of `last`, the last entry that sorts before the key. */
 function enclosing(last: IndexEntry | undefined, key: string): IndexEntry | undefined {
   let entry = last;
   while (entry !== undefined && !key.startsWith(entry.prefix)) entry = entry.outer;

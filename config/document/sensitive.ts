@@ -17,8 +17,8 @@ interface SensitivePatterns {
 }
 
 /**
- * Whether a policy marks a key as sensitive or encrypted, or a member of one of these values of the key. Pass all values that are
- * shown together, since a JSON object or list is masked as a whole.
+ * Whether a policy marks a key as sensitive or encrypted, or a member of one of these values of the key. Pass all
+ * values that are shown together, since a JSON object or list is masked as a whole.
  */
 export function isSensitive(
   policies: readonly SensitivePatterns[],
@@ -45,7 +45,7 @@ export function isWhollySensitive(policies: readonly SensitivePatterns[], key: s
   return sensitivePoliciesOf(policies, key).some(policy => hasPattern(policy, key, matchesKeyPattern));
 }
 
-/** Whether a pattern singles out a key as a secret, so that its text is no number. `true` and `false` stay switches. */
+/** Whether a pattern ends in the key's name, so that its value is read as a string. `true` and `false` are exempt. */
 export function isNamedSecret(policies: readonly SensitivePatterns[], key: string, text: string): boolean {
   if (/^\s*(?:true|false)\s*$/.test(text)) return false;
   return sensitivePoliciesOf(policies, key).some(policy => hasPattern(policy, key, endsInNameOf));
@@ -59,7 +59,7 @@ export function sensitivePoliciesOf<Policy extends SensitivePatterns>(
   return policiesNear(policies, key).filter(({ sensitive, encrypt }) => (sensitive ?? encrypt) !== undefined);
 }
 
-/** Searches the lists of a value, which `expandValue` leaves whole. What is too deeply nested to search is masked. */
+/** Searches inside lists, which `expandValue` does not. A value that is too deep to search counts as sensitive. */
 function hasMarkedItem(key: string, value: string, isMarked: (name: string) => boolean): boolean {
   if (!value.includes('[') || !(isJsonList(value) || isJsonObject(value))) return false;
   let keyChars = 0;

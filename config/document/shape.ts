@@ -4,8 +4,8 @@ import { parseJson } from '../../src/wire/json.ts';
 export type JsonType = 'string' | 'integer' | 'number' | 'boolean' | 'null' | 'array' | 'object';
 
 /**
- * What a schema says about one place in a document. Keys alone are ambiguous: `50`
- * may be a number or a string, and `a/b` one name or two. A shape decides.
+ * The type information that a schema has for one path of a document. It resolves what keys leave ambiguous: whether
+ * `50` is a number or a string, and whether `a/b` is one name or two. An outline takes precedence over a shape.
  */
 export interface Shape {
   /** The types that are expected here; undefined if nothing is known. Empty if nothing may be here. */

@@ -16,9 +16,9 @@ import {
 } from './encrypted.ts';
 
 /**
- * Where a token may stand. Readers take the plain text of a key as it is, but parse that of a list's member if it is
- * valid JSON. So the password 1234 needs quotes in a list, and must have none elsewhere. The index of the scope is
- * added to the checksum, which lets `apply` tell without a secret key.
+ * Where a token is valid. Readers take a decrypted key literally, but parse a decrypted list member as JSON. The
+ * password 1234 is therefore encrypted with quotes for a list, and without them for a key. The index of the scope is
+ * added to the checksum, so that `apply` can check the scope without decrypting.
  */
 const SCOPES = ['anywhere', 'key', 'list'] as const;
 type Scope = (typeof SCOPES)[number];
@@ -33,7 +33,7 @@ interface Token {
   readonly ciphertext: string;
 }
 
-/** Replaces each token at an encrypted path by its ciphertext, if the readers of that path would get its secret. */
+/** Replaces each token at an encrypted path by its ciphertext, if its recipients and its scope fit that path. */
 export function unwrapTokens(policies: readonly EncryptionPolicy[], key: string, value: string): string {
   if (!mayHoldToken(value)) return value;
   const ciphertexts = plainParts(policies, key, value).flatMap(part => {

@@ -14,12 +14,14 @@ export class Literal {
 }
 
 /**
- * A value whose file leaves no doubt about its type, but whose spelling has another type in YAML 1.1. It is a number
- * such as `1e-05` from JSON, from TOML or with the tag `!!float`, or a TOML time such as `17:45:00`.
+ * A value with a definite type that YAML 1.1 would misread, so that a YAML export must tag or quote it. Examples are
+ * `1e-05` from JSON, TOML or `!!float`, and the TOML time `17:45:00`.
  */
 export class StrictLiteral extends Literal {}
 
-/** An unquoted `yes`, `no`, `on` or `off`, or an integer with a leading zero. YAML 1.1 and 1.2 read these differently. */
+/**
+ * An unquoted `yes`, `no`, `on` or `off`, or an integer with a leading zero. YAML 1.1 and 1.2 read these differently.
+ */
 export class AmbiguousLiteral extends Literal {
   readonly line: number;
 

@@ -3,7 +3,7 @@ import type { Place } from './json-text.ts';
 import { allowsType, jsonTypeOf, type Shape } from './shape.ts';
 import { AmbiguousLiteral, isBlank, Literal, unquotedValue } from './tree.ts';
 
-/** A value such as `no` or `0644` that needs another spelling, since nothing says what it means. */
+/** An unquoted value such as `no` or `0644` whose meaning neither the schema nor the stored value settles. */
 export interface Ambiguity {
   readonly literal: AmbiguousLiteral;
   /** The path of its key, and the text of that key. */
@@ -18,7 +18,7 @@ export function isTextBySchema(literal: Literal, { types }: Shape): boolean {
   if (!types?.has('string')) return false;
   if (isBlank(literal)) return !types.has('null');
   if (literal instanceof AmbiguousLiteral && literal.isWord) return !types.has('boolean');
-  // A date is a string already, and its literal spares it the quotes in a YAML export.
+  // A date is already a string. It stays a literal so that a YAML export leaves it unquoted.
   return !literal.text.startsWith('"') && !allowsType(types, jsonTypeOf(JSON.parse(literal.text)));
 }
 
@@ -41,7 +41,7 @@ export function storedJsonOf({ text, spelling }: Literal, stored: unknown, place
   return value === JSON.parse(text) ? text : undefined;
 }
 
-/** The advice to a user, which has both spellings unless the value must not be shown. */
+/** The error text. It suggests both unambiguous spellings, unless the value is masked. */
 export function describeAmbiguity({ literal }: Pick<Ambiguity, 'literal'>, isMasked: boolean): string {
   const { spelling, text, isWord } = literal;
   if (isMasked)

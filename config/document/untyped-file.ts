@@ -1,4 +1,4 @@
-/* The keys of a file without types, such as a .env file. Readers guess its types, except where a guess loses text. */
+/* Converts a file without types, such as .env, to keys. It records a type only where a guess would alter the text. */
 import { textsByPathOf } from './key-texts.ts';
 import { directoriesOf } from './outline.ts';
 import { OutlineIndex } from './outline-index.ts';
@@ -9,7 +9,9 @@ import type { ConfigMap } from './tree.ts';
 export interface UntypedDestination {
   /** The texts that are stored there now, by path. */
   readonly stored: ReadonlyMap<string, string>;
-  /** Whether a JSON object, list or null is a string too. As properties, it would be rendered as other names. */
+  /**
+   * Whether to record a JSON object, list or null as a string. Otherwise it would be rendered as several properties.
+   */
   readonly keepsJsonAsText: boolean;
 }
 
@@ -22,7 +24,7 @@ export function flattenUntyped(
   const texts = textsByPathOf(file);
   const { members: listed, values: storedValues } = new OutlineIndex(stored);
   const parents = new Set([...texts.keys(), ...stored.keys()].flatMap(parentsOf));
-  // A listed value hides the keys below it, and an outline replaces a stored value above it. Loggers have both.
+  // A logger has both a value and keys below it. It gets no outline, which would hide or replace one of the two.
   const overlaps = (path: string): boolean =>
     parents.has(path) || parentsOf(path).some(parent => storedValues.has(parent) && !texts.has(parent));
   const strings = new OutlineIndex();
@@ -31,7 +33,7 @@ export function flattenUntyped(
     const member = listed.get(path);
     const directory = directoriesOf(path).at(-1) ?? '';
     if (member !== undefined && member.type !== 'null') strings.members.set(path, member);
-    // Beside an outline, the quotes in a name such as `log."com.shop".level` would be taken for data.
+    // With an outline, readers would take the quotes in `log."com.shop".level` as part of the name.
     else if (!overlaps(path) && !path.includes('"'))
       strings.members.set(path, { name: path.slice(directory.length), type: 'string', directory });
   }
