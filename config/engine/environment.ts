@@ -31,7 +31,7 @@ export interface FlatMember {
   readonly hasMembers?: boolean;
   /** The key that holds it, which for a member of a JSON value is the key of that value. An object may have none. */
   readonly key?: string | undefined;
-  /** `key`, followed by its path if it is a member of a JSON value. The patterns of its layer apply to this. */
+  /** `key`, plus the path inside the JSON value if there is one. Policy patterns are matched against this. */
   readonly ownKey?: string | undefined;
   /** The prefix of the layer that it comes from. */
   readonly layer?: string | undefined;
@@ -47,8 +47,8 @@ export interface MemberChange {
 }
 
 /**
- * What the readers of these layers get. The lowest layer comes first. The default reader sees the most: both the members of
- * a JSON value, and the keys below a logger.
+ * Merges layers, lowest first, and flattens the result. The default reader hides the least: it sees both the members of
+ * a JSON value, and the keys below a scalar.
  */
 export function mergedMembersOf(
   layers: readonly LayerTexts[],
@@ -108,7 +108,7 @@ export function typedTextOf(member: FlatMember | undefined): string | undefined 
   return member?.isString ? JSON.stringify(member.text) : member?.text;
 }
 
-/** Why no reader would start on a layer and its bases, which `chainOf` has found. Undefined if the chain is sound. */
+/** Checks a result of `chainOf` for a missing base, a damaged base key or a cycle. Any of them stops a reader. */
 export function findBrokenChain(stack: readonly LayerTexts[]): PlanFinding | undefined {
   const [lowest, next] = stack;
   if (lowest === undefined) return undefined;
@@ -117,13 +117,15 @@ export function findBrokenChain(stack: readonly LayerTexts[]): PlanFinding | und
   const key = baseKeyOf(lowest.prefix);
   const text = lowest.texts.get(key);
   if (text !== undefined && !isOutline(key, text)) return { code: 'base-damaged', keys: [key] };
-  // A chain ends at a layer that has a base only if that base would repeat.
+  // If the lowest layer still names a base, `chainOf` has stopped at a cycle.
   const repeated = stack.findIndex(({ prefix }) => prefix === parseBase(lowest.prefix, text));
   if (repeated === -1) return undefined;
   return { code: 'base-cycle', keys: stack.slice(0, repeated + 1).map(({ prefix }) => prefix) };
 }
 
-/** The part of a policy that says which paths are secret. They begin with `base`, followed by the key without `prefix`. */
+/**
+ * The patterns of a policy that mark secrets. They are matched against `base` plus the rest of the key after `prefix`.
+ */
 export interface SecretPatterns {
   readonly prefix: string;
   readonly base: string;
@@ -132,14 +134,14 @@ export interface SecretPatterns {
 }
 
 /**
- * A path that is secret in one layer of a chain is secret in all of them. This returns additional policies, which give each
- * layer the patterns of the others. They have no recipients, and serve only to recognise secrets.
+ * A path that is secret in one layer of a chain is secret in all of them. This returns synthetic policies that give
+ * each layer the patterns of the other layers. Use them only to recognise secrets: they have no recipients.
  */
 export function sharedPatternsOf(
   chains: readonly (readonly string[])[],
   policies: readonly PlanPolicy[],
 ): SecretPatterns[] {
-  // Most layers have the same patterns, so those are compared by their text.
+  // Most layers have the same patterns, so deduplicate them by their JSON text.
   const own = new Map([...new Set(chains.flat())].map(layer => [layer, patternsIn(layer, policies)]));
   const shared = new Map<string, Map<string, SecretPatterns>>();
   for (const chain of chains) {
@@ -153,12 +155,12 @@ export function sharedPatternsOf(
   );
 }
 
-/** Shared patterns for the rules about writes. They only mask, since another layer's `encrypt` encrypts nothing here. */
+/** Turns `encrypt` patterns into `sensitive` ones, since one layer's policy does not encrypt the keys of another. */
 export function asMasks({ sensitive = [], encrypt = [], ...place }: SecretPatterns): SecretPatterns {
   return { ...place, sensitive: [...sensitive, ...encrypt] };
 }
 
-/** The patterns of the policies around and inside a layer, with prefixes that are relative to it, by their text. */
+/** The secret patterns that apply in a layer, with prefixes relative to the layer, keyed by their JSON text. */
 function patternsIn(layer: string, policies: readonly PlanPolicy[]): Map<string, SecretPatterns> {
   const relative = policiesNear(policies, layer)
     .filter(({ sensitive, encrypt }) => sensitive?.length || encrypt?.length)

@@ -1,4 +1,6 @@
-/* A finding is something that succeeds but is probably not what the user wants. It is data until it is reported. */
+/*
+ * A finding is a diagnostic about a read or a change, like that of a linter. It stays plain data until it is reported.
+ */
 
 import type { Audience, Describers } from './findings/phrases.ts';
 import { VERDICTS, type Verdict } from './findings/verdicts.ts';
@@ -8,12 +10,11 @@ import { READ_DESCRIBERS, type ReadFinding } from './reading/warnings.ts';
 export type { Audience, Verdict };
 export { VERDICTS };
 
-/** Every finding has a `code` and the `keys` that it concerns. Its other members are facts, and never values. */
+/** Has a `code`, the affected `keys`, and details for its message. It never contains a value, which may be secret. */
 export type Finding = ReadFinding | PlanFinding;
 
 const DESCRIBERS: Describers<Finding> = { ...READ_DESCRIBERS, ...PLAN_DESCRIBERS };
 
-/** Whether a finding is routine, so that nobody has to act. */
 export function isNote({ code }: Finding): boolean {
   return VERDICTS[code] === 'note';
 }

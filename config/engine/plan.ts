@@ -1,8 +1,8 @@
 /*
- * Every change to a prefix is planned here. A command states its goal, and `plan` compares that with the stored keys. It
- * returns the writes, their guards, and the findings that the user should hear of.
+ * The write half of the configuration engine. A command states its goal, and `plan` compares the goal with the stored
+ * keys. It returns the writes, the guards against concurrent changes, and the findings.
  *
- * This is a pure function. The client loads the target and decrypts. Its `review` calls this, and judges the findings.
+ * `plan` is pure. The client loads and decrypts the target, and its `review` decides what to do about the findings.
  */
 
 import { traitsOf } from './planning/change.ts';
@@ -53,7 +53,7 @@ function draftOf(target: Target, goal: Goal, inherited: Inheritance): Draft {
   return goal.kind === 'set' ? planKeys(target, goal) : planValues(target, goal, inherited);
 }
 
-/** The request is sent as it is, so an unchanged value is a write too. Only the known keys appear as removals. */
+/** Single-key requests are sent unchanged, so even an unchanged value is a write. Only loaded keys count as removed. */
 function planKeys({ entries }: Target, { values, removes }: KeysGoal): Draft {
   const removed = [...entries.keys()].filter(key => removes?.(key) && !values.has(key));
   const writes = [...values.keys(), ...removed].map(key => ({

@@ -39,7 +39,7 @@ export {
 export interface PropertiesFile {
   /** Spring applies each document over the previous one. */
   readonly documents: readonly (readonly Property[])[];
-  /** Properties override each other by name too, so they may need fewer secrets than the document of their layers. */
+  /** The ciphertexts to decrypt. Properties also override by name, so these can be fewer than the document has. */
   readonly secrets: readonly Secret[];
   readonly findings: readonly ReadFinding[];
 }
@@ -91,8 +91,8 @@ export function findDroppedItemIn(reading: Reading): DroppedItem<ListProperty> |
 }
 
 /**
- * The path at which the import of a properties file stores a name. Dots express nesting, as in `db.host`. A name with an
- * empty segment, such as the `.level` of java.util.logging, keeps its dots.
+ * The path at which the import of a properties file stores a name. Dots express nesting, as in `db.host`. A name with
+ * an empty segment, such as the `.level` of java.util.logging, keeps its dots.
  */
 export function pathOfProperty(name: string): string {
   return name.split('.').includes('') ? name : name.replaceAll('.', '/');
@@ -104,8 +104,8 @@ export function renderedNameOf(name: string): string {
 }
 
 /**
- * For Spring, `maxSize` overrides `max-size`, but for other readers these are two properties. So both keep their values,
- * and the later one goes into a second document of the file, which Spring applies over the first.
+ * For Spring, `maxSize` overrides `max-size`, but for other readers these are two properties. So both keep their
+ * values, and the later one goes into a second document of the file, which Spring applies over the first.
  */
 function splitIntoDocuments(
   properties: readonly Property[],

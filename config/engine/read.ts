@@ -34,7 +34,7 @@ import { type Secret, secretsInValue } from './secrets.ts';
 export type { Interpreter, Layer, Member, ReadOptions, StoredValue };
 export { isOutline, membersOf };
 
-/** Every difference between the readers. Each was released, so applications depend on it. */
+/** The options of each reader. Applications depend on these differences, so do not unify them. */
 // biome-ignore format: a table
 export const READERS = {
   settings:   { keysBelowValue: 'hidden',            plainValues: 'text',         sortsNames: false, limitsDepth: false },
@@ -97,11 +97,11 @@ export class Reading {
   }
 
   /**
-   * One member of the document, for a reader that has its own types. It is merged up to each layer that contributes to
-   * it, lowest first, so that the reader can fall back to an earlier result.
+   * Merges one member for a reader that has its own types. It returns one version for each layer that contributes,
+   * lowest first, so that the reader can fall back to an earlier version.
    */
   versionsOf<Value>(name: string, interpreter: Interpreter<Value>): Member<Value>[] {
-    // A name may be a path, and a null above it erases what the layers up to that one have there.
+    // The name may be a path. A null at one of its parents erases the layer of that null and all lower layers.
     const isNull = ({ value }: Place) =>
       value !== undefined && value.text === undefined && !value.node.isBlank;
     const erasers = parentsOf(name).map(parent => this.#root.member(parent).eachLayer.findLastIndex(isNull));
@@ -123,7 +123,7 @@ export class Reading {
     const keepsHidden = this.#options.keysBelowValue === 'kept';
     for (const layer of this.#layers) {
       const { prefix, index: layerIndex } = layer;
-      // No null is above the last layer, which spares a reader of one layer the building of its document.
+      // No later null can erase the last layer, so its document need not be built.
       const seesAll = keepsHidden && layerIndex === this.#layers.length - 1;
       for (const { key, value } of valuesInOrder(layer)) {
         const hider = seesAll ? undefined : this.#hidersIn(layerIndex).get(key);
@@ -133,7 +133,9 @@ export class Reading {
     }
   }
 
-  /** Those of these keys that their layer has in a later write too, with dots in place of slashes or the reverse. */
+  /**
+   * The keys that a later write to the same layer supersedes under another spelling, such as `db.host` for `db/host`.
+   */
   supersededKeys(values: readonly LayerValue[]): Map<string, ReadFinding> {
     const rivals = values.map(({ key, layerIndex }) => ({
       source: { key, layer: this.#layers[layerIndex] as TypedLayer },
@@ -168,8 +170,8 @@ export class Reading {
   }
 
   /**
-   * A key that a value of its own layer hides, and whose place no later layer takes. Called before `document`, it shares
-   * the scan of the layers with that.
+   * Finds a key that a value of its own layer hides, and that no later layer replaces. Call it before `document`, so
+   * that both share one scan of the layers.
    */
   findLostKey(): { key: string; hiddenBy: string } | undefined {
     for (const layer of this.#layers.filter(({ hasKeyBelowValue }) => hasKeyBelowValue)) {

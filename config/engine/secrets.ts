@@ -30,7 +30,7 @@ const ARMOUR_REMAINS = /^[\s-]*BEGIN AGE ENCRYPTED|^[\s\w+/=-]*END AGE ENCRYPTED
 /** Each line but the last is full. */
 const ARMOURED_LINES = /^(?:\S{64}\r?\n)*(?:\S{4}){1,16}$/;
 const AGE_HEADER = /^age-encryption\.org\/v1\n(?:-> [ -~]+\n(?:\S{64}\n)*\S{0,63}\n)+--- \S{43}\n/;
-/** Whichever character of a mask is mistyped, one of these parts remains. */
+/** Recognises a mistyped mask: at least one of these parts survives any single typo. */
 const MASK_REMAINS = /\(sensitive|sensitive,? not|not shown\)/i;
 const POST_QUANTUM_START = 'age1pq1';
 /** After its header, an age file has a nonce of 16 bytes, the encrypted text, and a tag of 16 bytes. */
@@ -59,12 +59,11 @@ export function mayHoldCiphertext(value: string | null | undefined): value is st
   return value?.includes(ARMOUR_START) === true;
 }
 
-/** Looser than `isCiphertext`, so that a truncated file is an error, and is not taken for a password. */
+/** Looser than `isCiphertext`, so that truncated ciphertext causes an error instead of being used as a password. */
 export function isArmoured(text: string): boolean {
   return text.trimStart().startsWith(ARMOUR_START);
 }
 
-/** The armoured parts of a value. */
 export function armouredParts(key: string, value: string | null | undefined): ValuePart[] {
   if (!mayHoldCiphertext(value)) return [];
   if (!isContainer(value)) return isArmoured(value) ? [{ key, text: value }] : [];
@@ -109,7 +108,7 @@ export function isBlankText(text: string): boolean {
   return ['', 'null', '{}', '[]'].includes(text.trim()) || isEmptyCiphertext(text);
 }
 
-/** `echo` and editors end a password with a newline. A text of several lines, such as a PEM file, needs its own. */
+/** Detects the newline that `echo` or an editor adds to a password. A multi-line text, such as PEM, does not count. */
 export function isLineWithNewline(text: string): boolean {
   return /^[^\r\n]*\r?\n$/.test(text);
 }
@@ -146,8 +145,8 @@ function payloadBytesOf(ciphertext: string): number | undefined {
 }
 
 /**
- * The members of a JSON object or list at any depth, or else the value itself. Outlines have none. All leaves take up to
- * 100 times the memory of their value, so they are filtered as they are found.
+ * The leaves of a JSON object or list, or else the value itself. An outline has none. Leaves can take 100 times the
+ * memory of their value, so they are filtered as they are found.
  */
 export function leavesOf(
   key: string,
@@ -260,7 +259,7 @@ export function looksSecret({ key, text }: ValuePart): boolean {
 
 /** Whether readers take a value without a type for a string, even if it looks like a number or a boolean. */
 export function isSecretText(policies: readonly PlanPolicy[], key: string, text: string): boolean {
-  // A sensitive pattern such as `db/*` covers a port too.
+  // A sensitive pattern alone is not enough, since `db/*` covers a port too.
   return (
     encryptsKey(policies, key) ||
     isNamedSecret(policies, key, text) ||
@@ -301,7 +300,7 @@ export function forbiddenPartsOf(
   );
 }
 
-/** False if no rule refuses the import of a value as bulk data, whatever is stored. */
+/** A quick test for bulk imports: false if no rule can refuse this value, whatever is stored. */
 export function mayBeRefused(policies: readonly PlanPolicy[], key: string, value: string): boolean {
   return (
     isSuspectAnywhere(value) ||

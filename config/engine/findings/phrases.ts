@@ -1,10 +1,12 @@
-/* What the text of a finding depends on besides the finding, and the phrases that findings share. */
+/* The types and helpers for the messages of findings. */
 import { excerpt } from '../../../src/wire/text.ts';
 
 /** Who reads a warning. A remedy names an option for the library, and a flag or a command for the others. */
 export type Audience = 'library' | 'cli' | 'console';
 
-/** For each code, a function that says what was found, in which keys, and what to do. The text has no final full stop. */
+/**
+ * For each code, a function that says what was found, in which keys, and what to do. The text has no final full stop.
+ */
 export type Describers<Findings extends { readonly code: string }> = {
   readonly [Code in Findings['code']]: (
     finding: Extract<Findings, { readonly code: Code }>,

@@ -1,4 +1,4 @@
-/* What each finding does to a change. A finding has one verdict, whichever command it comes from. */
+/* The severity of each finding. It is the same for every command. */
 
 import type { PlanFinding } from '../planning/warnings.ts';
 import type { ReadFinding } from '../reading/warnings.ts';

@@ -1,6 +1,6 @@
 /*
- * What a change may do to the key that names a layer's base. A document lacks that key, and the source of a promotion
- * has its own, so either would change what the readers of the target inherit.
+ * Protects the key that names a layer's base. Without these rules, an import could prune that key, and a promotion
+ * could overwrite it with the base of its source.
  */
 
 import { baseKeyOf, isBaseKey } from '../../document/base.ts';
@@ -8,7 +8,7 @@ import { type Change, traitsOf } from './change.ts';
 import type { ValuesGoal } from './goals.ts';
 import type { PlanFinding } from './warnings.ts';
 
-/** `apply` decides a base. A rollback or the import of an export restores one. Nothing else writes or removes one. */
+/** Only `apply` may set or remove a base. A rollback or the import of an export may restore one. */
 export function withPermittedBases(goal: ValuesGoal): ValuesGoal {
   if (goal.kind === 'apply') return goal;
   return {
@@ -18,7 +18,7 @@ export function withPermittedBases(goal: ValuesGoal): ValuesGoal {
   };
 }
 
-/** A directory from `export --to` has the key as a file, so its import looks like a whole copy. */
+/** Warns of a base key that is not imported, as from a directory of `export --to`, which looks like a complete copy. */
 export function* skippedBases({ goal, stored, draft }: Change): Iterable<PlanFinding> {
   for (const [key, { value, key: source }] of 'values' in goal ? goal.values : []) {
     // The source of a promotion has a base of its own.
@@ -27,7 +27,9 @@ export function* skippedBases({ goal, stored, draft }: Change): Iterable<PlanFin
   }
 }
 
-/** Once such a layer has a key again, a reader would start with that layer alone. */
+/**
+ * Refuses a write to a layer that has lost its base key, since readers would then start without the inherited values.
+ */
 export function* lostBases({ policies, writes }: Change): Iterable<PlanFinding> {
   const written = new Set(writes.flatMap(({ key, after }) => (after === undefined ? [] : key)));
   for (const { prefix } of policies.filter(({ hasLostBase }) => hasLostBase))

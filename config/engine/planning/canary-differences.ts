@@ -1,6 +1,6 @@
 /*
- * A canary reads the source of a promotion as a layer over its target. These rules find the members that readers of
- * the target alone will see differently after the promotion. Copying keys cannot avoid that, so it causes a warning.
+ * A canary reads the source of a promotion as a layer over the target. After the promotion, readers of the target alone
+ * should see the same document. These rules warn where they will not.
  */
 
 import { directoryOutlinedBy } from '../../document/outline.ts';
@@ -20,7 +20,7 @@ export function reviewPromotion(change: Change, { writes, hidden }: ResolvedChan
   const { base, keeps } = change;
   const prefix = base.endsWith('/') ? base : `${base}/`;
   const written = [...writes].flatMap(([key, after]) => {
-    // The outline of the prefix would stand for all its keys, which may be millions.
+    // For the root outline, compare only the changed members: the whole prefix may have millions of keys.
     const outline = OutlineChange.of(key, { before: change.current.get(key) ?? null, after });
     return outline?.directory === prefix ? outline.memberKeys : memberKeyOf(key);
   });
@@ -33,7 +33,7 @@ export function reviewPromotion(change: Change, { writes, hidden }: ResolvedChan
   const findings: PlanFinding[] = [
     { code: 'lower-layers-uncovered', keys: uncoveredKeys(current, promoted) },
   ];
-  // A hidden key has its own warning, and would be a difference too.
+  // A hidden key already has a warning, and would be reported twice.
   if (hidden.length === 0) {
     const differing = unlessTooComplex(() =>
       differingMembers(
@@ -53,7 +53,7 @@ export function reviewPromotion(change: Change, { writes, hidden }: ResolvedChan
   return findings;
 }
 
-/** An outline stands for its object. */
+/** Maps the key of an outline to the key of its object. */
 function memberKeyOf(key: string): string {
   return rootKeyOf(directoryOutlinedBy(key) ?? key);
 }
@@ -66,7 +66,9 @@ function overlapTestOf(paths: Iterable<string>): (path: string) => boolean {
   return path => own.has(path) || above.has(path) || parentsOf(path).some(parent => own.has(parent));
 }
 
-/** The target and the source, with only the keys and outlines that overlap these keys. `pathOf` spells the keys. */
+/**
+ * Reduces the target and the source to the entries that overlap `keys`. `pathOf` normalises keys for the comparison.
+ */
 function partsNear(
   keys: readonly string[],
   { current, goal }: Change,
@@ -92,11 +94,13 @@ function propertyPathOf(key: string): string {
   return ['', ...names.filter(part => part !== '')].join('/');
 }
 
-/** A value or a null replaces what lower layers have at its path. An object that takes its place is merged with that. */
+/**
+ * The keys where an object replaces a value or a null. The value hid the lower layers there, but an object does not.
+ */
 function uncoveredKeys(current: Texts, promoted: Texts): string[] {
   const [before, after] = [new OutlineIndex(current), new OutlineIndex(promoted)];
   const nulls = nullsOf(after);
-  // A YAML name without a value has never covered an object.
+  // A YAML name without a value did not hide a lower object in the first place.
   const written = [...nullsOf(before)].filter(key => !before.members.get(key)?.blank);
   const ended = [...before.values.keys(), ...written].filter(
     key => !after.values.has(key) && !nulls.has(key),
@@ -123,7 +127,7 @@ function differingMembers(
 ): string[] {
   const keys = [tried, promoted].flatMap(member => member?.source?.key ?? []);
   if (keys.some(keeps)) return [];
-  // The section that such a name leaves alone is not among the keys that are compared.
+  // A YAML name without a value leaves the stored section alone, and that section was not loaded here.
   if (promoted === undefined && isBlankName(tried?.source)) return [];
   const isValue = (member?: Member) => member?.value !== undefined && !(member.value instanceof Map);
   if (isValue(tried) && isValue(promoted) && isSameValue(tried?.value, promoted?.value)) return [];
@@ -141,7 +145,7 @@ function isSameValue(a: ConfigNode | undefined, b: ConfigNode | undefined): bool
 }
 
 /**
- * The keys of the target that the source overrides by their property names, and so does not replace: the tail of a
+ * The target's keys that the source overrode as properties, but that the promotion leaves in place: the tail of a
  * longer list, or another spelling of a name.
  */
 function staleProperties(prefix: string, change: Change, writes: ResolvedChange['writes']): string[] {

@@ -1,7 +1,7 @@
 import type { Draft, Goal, PlanPolicy, Version, Write } from './goals.ts';
 import type { Inheritance } from './inheritance.ts';
 
-/** A planned change, as the rules see it. The keys of its `writes` are spelled as in the policies. */
+/** The input of every review rule: a draft plan and its context. The keys of `writes` are canonical. */
 export interface Change {
   readonly goal: Goal;
   readonly traits: Traits;
@@ -15,9 +15,9 @@ export interface Change {
   readonly base: string;
 }
 
-/** What a rule may know about the origin of new values. It never decides by the command. */
+/** What a rule may know about the source of the new values. Rules test these flags rather than the command. */
 export interface Traits {
-  /** The values were stored before, so none of them is a slip. */
+  /** The values were stored before, so they are not checked for typing mistakes. */
   readonly restores: boolean;
   /** Each value has the type that its author meant, even if no outline comes with it. */
   readonly hasOwnTypes: boolean;
@@ -25,11 +25,11 @@ export interface Traits {
   readonly isSingleKeys: boolean;
   /** The values are the stored ones, with a user's changes. */
   readonly startsFromStored: boolean;
-  /** The values are one batch of many, so a refusal could come after others have been written. */
+  /** The values are one batch of a large import, so a refusal could leave that import half done. */
   readonly isBulk: boolean;
-  /** The source may lack secrets, so the stored ones stay in place of its blanks. */
+  /** The source may omit secrets, so a blank keeps the stored secret. */
   readonly keepsSecrets: boolean;
-  /** The source has every secret, checked against its recipients. So one that it drops or empties is meant to go. */
+  /** The source holds every secret as verified ciphertext, so a removed or empty secret is intentional. */
   readonly hasAllSecrets: boolean;
 }
 

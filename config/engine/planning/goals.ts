@@ -1,4 +1,4 @@
-/* What `plan` takes and returns. */
+/* The input and the output of `plan`. */
 
 import type { Condition } from '../../../src/wire/key-ops.ts';
 import type { KeyRange } from '../../../src/wire/key-ranges.ts';
@@ -13,13 +13,13 @@ export interface PlanPolicy extends EncryptionPolicy {
   readonly partial?: boolean | undefined;
   /** Whether `apply` has written this prefix. Undefined if that is not known. */
   readonly isApplied?: boolean | undefined;
-  /** The patterns that a manifest encrypts in a layer without recipients. No secret can be stored there. */
+  /** Patterns that the manifest encrypts, in a layer without recipients. No secret may be stored at these paths. */
   readonly forbidden?: readonly string[] | undefined;
-  /** Set if `apply` has given the layer a base, whose key is gone, as after `remove --prefix`. */
+  /** Set if `apply` gave the layer a base, but the base key has since been removed. */
   readonly hasLostBase?: boolean | undefined;
 }
 
-/** A value. It has a `key` and a `mod` revision if it was read from the store. */
+/** The value of one key, stored or proposed. It has `key` and `mod` only if it was read from the store. */
 export interface Version {
   readonly value: string | null;
   readonly key?: string;
@@ -29,9 +29,9 @@ export interface Version {
   readonly plain?: string;
 }
 
-/** The part of the store that a goal can affect. */
+/** A snapshot of the part of the store that a goal can affect. `plan` reads nothing else. */
 export interface Target {
-  /** What the changed keys begin with. Outside it, only the outlines that list those keys are written. */
+  /** The prefix of the changed keys. Outside this prefix, only the outlines that list those keys are written. */
   readonly base: string;
   /** By key: the affected keys, and the values and outlines of the directories around them. */
   readonly entries: ReadonlyMap<string, Version>;
@@ -40,14 +40,14 @@ export interface Target {
   readonly policies: readonly PlanPolicy[];
   /** By key: the keys that name the bases of the affected layers, and all keys of those bases. */
   readonly baseEntries?: ReadonlyMap<string, Version>;
-  /** How the policies spell a key. Only in a namespace can two strings name the same key. */
+  /** Maps a key to the form that policies use. The two can differ only in a namespace. */
   readonly canonicalKey?: (key: string) => string;
-  /** The ranges whose keys without a lease must stay as they were at `rev`, when they were read. */
+  /** The commit fails if a key without a lease has changed in these ranges since `rev`, when they were read. */
   readonly guarded?: { readonly rev: number; readonly ranges: readonly GuardedRange[] };
 }
 
 interface GuardedRange extends KeyRange {
-  /** How many such keys it has, if `entries` lacks some. */
+  /** The number of keys without a lease in the range. Needed if `entries` lacks some of them. */
   readonly count?: number;
 }
 
@@ -58,27 +58,27 @@ interface NewValues {
   readonly removes?: (key: string) => boolean;
   /** Whether a key must stay as it is, as one whose value is masked in a file. */
   readonly keeps?: (key: string) => boolean;
-  /** Whether the values are no whole document, but a batch of bulk data. Outlines are then not merged. */
+  /** Set for a batch of bulk data, which is not a whole document. Outlines are then copied, not merged. */
   readonly isVerbatim?: boolean;
 }
 
 /**
- * Stores the keys of a file. A blank, null or missing value leaves a stored secret alone. Only an import replaces keys
- * that have a lease, since those would expire.
+ * Stores the keys of a file. A blank, null or missing value leaves a stored secret alone. Unlike other document goals,
+ * an import also replaces keys that have a lease, since the imported values must not expire.
  */
 export interface ImportGoal extends NewValues {
   readonly kind: 'import';
-  /** Whether the diff is shown for approval, so that no written key may change before it is applied. */
+  /** Set if a user approves the diff. The commit then fails if any written key has changed in the meantime. */
   readonly isReviewed?: boolean;
   /** The mod revisions of the JSON objects that the file's members may have been merged into, by key. */
   readonly mergedMods?: ReadonlyMap<string, number> | undefined;
-  /** Whether the file is the JSON lines of `export`. Its values were stored once, so none is a placeholder or a typo. */
+  /** Set for the JSON lines of `export`. Those values were stored before, so they are taken literally. */
   readonly isExport?: boolean | undefined;
   /** Parses a JSON value whose secrets stay. It must keep the digits of numbers. */
   readonly parseJson: JsonParser;
 }
 
-/** Stores what a user has made of the stored values. */
+/** Stores a document that the user has edited. */
 export interface EditGoal extends NewValues {
   readonly kind: 'edit';
 }
@@ -88,7 +88,7 @@ export interface KeysGoal extends Pick<NewValues, 'values' | 'removes'> {
   readonly kind: 'set';
 }
 
-/** Stores a file that holds its secrets as ciphertext, so whatever happens to them is intended. */
+/** Stores a layer of `apply`. Its file holds all secrets as ciphertext, so any change to them is intentional. */
 export interface ApplyGoal extends NewValues {
   readonly kind: 'apply';
 }
@@ -96,13 +96,13 @@ export interface ApplyGoal extends NewValues {
 /** Stores the values of a program, of another prefix, or of an earlier revision. */
 export interface CopyGoal extends NewValues {
   readonly kind: 'update' | 'promote' | 'rollback';
-  /** Whether a key is one of those that may change. The others are their surroundings. */
+  /** Whether a key may change. The other entries are only context. */
   readonly selects: (key: string) => boolean;
   /** The paths to leave alone. */
   readonly exclusion: PathPatterns;
-  /** What the keys begin with in the source, if there is one. */
+  /** The prefix of the source, if there is a source. */
   readonly sourceBase?: string;
-  /** What the outlines around the source say about `values`, by the keys that they would have around the target. */
+  /** The entries for `values` in the outlines that enclose the source, renamed to the target's keys. */
   readonly outerOutlines?: ReadonlyMap<string, string>;
   readonly includesEncrypted?: boolean;
   /** The keys that the caller has named for removal. */
@@ -122,7 +122,9 @@ export interface MoveGoal {
   readonly bases?: ReadonlyMap<string, string | undefined>;
 }
 
-/** Writes the secrets again, so that they are encrypted for the current recipients. Ciphertext needs its `plain` text. */
+/**
+ * Writes the secrets again, so that they are encrypted for the current recipients. Ciphertext needs its `plain` text.
+ */
 export interface RotateGoal {
   readonly kind: 'rotate';
   /** The keys that the rotating identity will not be able to decrypt afterwards. */
@@ -132,7 +134,9 @@ export interface RotateGoal {
 export type ValuesGoal = ImportGoal | EditGoal | ApplyGoal | CopyGoal;
 export type Goal = ValuesGoal | KeysGoal | MoveGoal | RotateGoal;
 
-/** Sets a key, or removes it if there is no `after`. A secret in `after` may be plain: the client encrypts every write. */
+/**
+ * Sets a key, or removes it if there is no `after`. A secret in `after` may be plain: the client encrypts every write.
+ */
 export interface Write {
   readonly key: string;
   readonly before: Version | undefined;
@@ -146,7 +150,7 @@ export interface Write {
 export type SkipReason = 'withheld' | 'pinned' | 'encrypted' | 'sensitive';
 
 export interface Plan extends Draft {
-  /** These hold while the guarded ranges of the target are unchanged. */
+  /** Preconditions of the commit. They fail if a guarded range of the target has changed. */
   readonly conditions: readonly (Condition & KeyRange)[];
 }
 

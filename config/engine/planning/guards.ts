@@ -21,8 +21,8 @@ export function withGuards(
 }
 
 /**
- * A removed key lowers the count of its range, and any other change has a later revision. A transaction has room only
- * for the first ranges.
+ * The count detects a removal, and the mod revision any other change. A transaction has room for only so many ranges.
+ * In the remaining ranges, only the written keys are guarded.
  */
 function conditionsOf({ entries, guarded }: Target): Plan['conditions'] {
   if (guarded === undefined) return [];

@@ -1,5 +1,6 @@
 /*
- * What a layer inherits, under the keys that would override it. The merge of the readers decides which values those are.
+ * The values that a layer inherits from its bases, indexed by the layer's key that would override each. They come from
+ * the same merge that readers use.
  *
  *   /common/db/host   pg        ->   /prod/db/host   pg
  *   /common/db/pool   5              (nothing, if /prod/ has its own db/pool)
@@ -16,7 +17,7 @@ interface InheritedValue extends Version {
   /** The key of the base that holds it, or the JSON object that it is a member of. */
   readonly key: string;
   readonly value: string;
-  /** Whether a layer can override single members of it. Those are inherited values too. */
+  /** True for a JSON object. Its members are inherited values too, and can be overridden one by one. */
   readonly isObject: boolean;
 }
 
@@ -47,7 +48,7 @@ export class Inheritance {
   }
 
   #add(layer: string, stack: readonly LayerTexts[]): void {
-    /** For each key of the layer at which readers get a stored value or a null, the index of the layer that has it. */
+    /** For each key that readers see, the index of the layer that supplies its value or null. */
     const winners = new Map<string, number>();
     for (const [path, member] of mergedMembersOf(stack, parsePlainJson)) {
       const index = stack.findIndex(({ prefix }) => prefix === member.layer);
@@ -77,8 +78,8 @@ export class Inheritance {
 }
 
 /**
- * The texts of a layer or its section, with outlines that also list the values whose types only a base has. A document of
- * these texts alone then has the types that applications get.
+ * Adds outline entries for the values whose types only a base records. The layer, read alone, then has the same types
+ * as its environment.
  */
 export function withInheritedTypes({ prefix, texts }: LayerTexts, baseEntries: Target['entries']): Texts {
   const entries = new Map([...texts].map(([key, value]) => [key, { value }]));

@@ -10,7 +10,7 @@ import type { Target } from './goals.ts';
 export interface ListTails {
   /** The stored keys of the items that the file no longer has. */
   readonly keys: ReadonlySet<string>;
-  /** A member that the file lacks in an item of such a list. The file may then be meant to change only that item. */
+  /** A stored member that the file omits in an item of a shortened list. It suggests that the file is only a patch. */
   readonly missingMember: string | undefined;
 }
 

@@ -2,8 +2,8 @@
 import { type Member, recordedOrderOf } from '../../document/outline.ts';
 
 /**
- * Gives the members of one object the positions of `order`, by key. One that `order` lacks gets none, and so comes last.
- * The positions of `candidates` are reused if they agree with it, so that an unchanged outline is not written again.
+ * Assigns positions to the members of an object according to `order`. A member that `order` lacks gets none, and so
+ * comes last. If one of the `candidates` has the same order, its positions are reused to avoid rewriting the outline.
  */
 export function withOrder<Listed extends Member>(
   members: ReadonlyMap<string, Listed>,

@@ -35,7 +35,7 @@ import { withOrder } from './member-order.ts';
 import type { HiddenKey } from './warnings.ts';
 
 export interface Change {
-  /** What the changed keys begin with. Outside it, only the outlines that list those keys are written. */
+  /** As in `Target`. */
   readonly base: string;
   /** The stored keys that may be affected, with the values and outlines of the directories around them. */
   readonly current: ReadonlyMap<string, string>;
@@ -47,7 +47,7 @@ export interface Change {
   keeps(key: string): boolean;
   /** Whether a replaced outline loses its recorded order if the goal has none. Otherwise that order survives. */
   readonly dropsOrder?: boolean;
-  /** Whether a stored name stays `bare` although the goal lacks that mark, as it does below a layer. */
+  /** Whether a stored `bare` mark survives if the goal lacks it, as it does when layers are merged. */
   readonly keepsBareNames?: boolean;
 }
 
@@ -80,7 +80,7 @@ class Resolver {
   readonly #goal: OutlineIndex;
   readonly #result = new OutlineIndex();
   readonly #removedDirectories = new Set<string>();
-  /** The names without a value that leave a stored member alone. */
+  /** The goal's YAML names without a value that leave a stored member unchanged. */
   readonly #yielded = new Set<string>();
   /** The nulls of the goal's outlines that no key has replaced. */
   readonly #goalNulls: ReadonlySet<string>;
@@ -162,7 +162,9 @@ class Resolver {
       if (directory.startsWith(base) && !keeps(directory)) directories.add(directory);
   }
 
-  /** A member has the type of the side that its value comes from. A value that no outline lists keeps the type, as with `set`. */
+  /**
+   * A member takes its type from the side that supplies its value. A new value without an entry keeps the stored type.
+   */
   #mergeMember(key: string): ListedMember | undefined {
     const { base, removes, keeps } = this.#change;
     const [current, wanted] = [this.#current.members.get(key), this.#goal.members.get(key)];
@@ -173,14 +175,14 @@ class Resolver {
     if (replacesOutline || this.#goal.directories.has(`${key}/`)) return wanted;
     const hasPlainName = current && !isObjectListed(current.name, key.slice(current.directory.length));
     if (hasPlainName && this.#goal.values.has(key)) return wanted ?? current;
-    // An object without an outline is no key of the goal, but its name may need the listing.
+    // An object without an outline has no key in the goal, but still needs an entry for its `bare` mark.
     if (current === undefined && wanted?.bare && wanted.type === 'object' && !this.#result.values.has(key))
       return wanted;
     const followsGoal = this.#isInGoal(key) ? this.#goal.isExactAt(key) : removes(key);
     return followsGoal ? wanted : current;
   }
 
-  /** The object whose members are changed keeps its name. A value in its place stays, and so keeps its type too. */
+  /** The entry of an object that encloses the changed keys. It keeps its name, and its type too if it has a value. */
   #outerMember(key: string): ListedMember | undefined {
     const member = this.#current.members.get(key);
     if (member === undefined || this.#result.values.has(key)) return member;
@@ -208,7 +210,7 @@ class Resolver {
     for (const key of renamed) members.delete(key);
   }
 
-  /** The same value from JSON, TOML or YAML is no difference, so an unchanged one stays `strict`, or stays without. */
+  /** An unchanged value keeps its stored `strict` mark, so that importing it from another format writes nothing. */
   #keepStrictMarks(): void {
     const { members, values } = this.#result;
     for (const [key, listed] of members) {
@@ -223,7 +225,7 @@ class Resolver {
     }
   }
 
-  /** The quotes of a name follow the goal wherever that lists it, even if the rest of its listing is the stored one. */
+  /** The `bare` mark comes from the goal's entry, even if the rest of the entry is the stored one. */
   #mergeBareMarks(): void {
     const { base, keeps, keepsBareNames } = this.#change;
     const { members } = this.#result;
@@ -251,7 +253,7 @@ class Resolver {
       const wanted = keeps(directory) ? [] : [...(goal.get(directory)?.values() ?? [])];
       const result = results.get(directory) ?? new Map<string, ListedMember>();
       const names = new Set([...result.values()].map(({ name }) => name));
-      // An object is listed for the sake of its position, which a goal without an order has no reason to do.
+      // A goal without an order omits the entries of nested objects. Keep the stored ones for their positions.
       for (const [key, member] of stored)
         if (
           !names.has(member.name) &&
@@ -292,7 +294,10 @@ class Resolver {
     return this.#isWritten(key) && this.#goal.members.has(key);
   }
 
-  /** Whether a stored value is removed to make room for a key below it. A JSON object is not, or its members would be lost. */
+  /**
+   * Whether a stored value is removed to make room for a key below it. A JSON object is not, or its members would be
+   * lost.
+   */
   #givesWayTo(key: string, parent: string): boolean {
     const text = this.#result.values.get(parent);
     if (text === undefined || !this.#isWritten(key) || this.#isInGoal(parent)) return false;

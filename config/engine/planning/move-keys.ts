@@ -39,7 +39,7 @@ export function planMove(target: Target, goal: MoveGoal): Draft {
   return { writes, hidden, findings: findingsOfHidden(hidden) };
 }
 
-/** The changes to the outlines around the old and the new name, which list the moved members. */
+/** Moves the entries of the moved members from the outlines around the old name to those around the new name. */
 function outerOutlineWrites({ entries }: Target, goal: MoveGoal, newKeyOf: (key: string) => string): Write[] {
   const textsOf = (keys: readonly string[]) =>
     new Map(keys.flatMap(key => (entries.has(key) ? [[key, entries.get(key)?.value ?? ''] as const] : [])));

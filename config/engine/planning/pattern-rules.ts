@@ -1,4 +1,4 @@
-/* A pattern protects what its author meant. These rules concern exclusions, pins, and the lists of a policy. */
+/* Rules that catch a mistyped pattern in an exclusion, a pin or a list of a policy. */
 
 import { expandValue } from '../../document/document.ts';
 import { isPinned } from '../../document/encrypted.ts';
@@ -12,7 +12,9 @@ import type { PlanFinding } from './warnings.ts';
 
 export const PATTERN_SETTINGS = ['sensitive', 'encrypt', 'pinned'] as const;
 
-/** An exclusion or a pin matches no key, but misses one narrowly. For a stored pin, only a change of that key counts. */
+/**
+ * An exclusion or a pin matches no key, but misses one narrowly. For a stored pin, only a change of that key counts.
+ */
 export function* missedKeys({ goal, policies, stored, writes, base, keyOf }: Change): Iterable<PlanFinding> {
   if (!('exclusion' in goal)) return;
   const pinning = goal.kind === 'promote' ? policies.filter(({ pinned }) => pinned !== undefined) : [];
@@ -35,7 +37,7 @@ function* missesOf(
   candidates: string[],
 ): Iterable<PlanFinding & { readonly code: 'pattern-misses' }> {
   const { prefix, base = '', pinned = [] } = policy;
-  // A list may have several spellings of one name.
+  // A key that another pattern of the list covers is no miss.
   const uncovered = candidates.filter(key => key.startsWith(prefix) && !isPinned([policy], key));
   for (const pattern of pinned) {
     const keys = uncovered.filter(key => missesNarrowly(pattern, base + key.slice(prefix.length)));

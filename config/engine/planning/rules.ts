@@ -1,6 +1,6 @@
 /*
- * The rules of the review. They see the writes of every plan, whichever command it comes from. To add a rule, list its
- * function here, and give its finding a text and a verdict. A finding without keys is dropped.
+ * The review rules, which run on every plan. To add a rule, list its function here, and give its finding a message and
+ * a verdict. A finding without keys is dropped.
  */
 
 import type { Finding } from '../findings.ts';
@@ -33,7 +33,7 @@ import { shapeSlips } from './shape-rules.ts';
 
 type Rule = (change: Change) => Iterable<Finding>;
 
-/** A rule that looks for slips in new values. A change that restores stored state is exempt. */
+/** Skips a rule for a change that only restores earlier values, such as a rollback. */
 function forNewValues(rule: Rule): Rule {
   return change => (change.traits.restores ? [] : rule(change));
 }

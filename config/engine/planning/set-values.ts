@@ -53,13 +53,13 @@ function compare(target: Target, requested: ValuesGoal, keptSecrets = new Set<st
   // A null or a value of an exact document also removes keys that the goal does not name.
   while (skips.addProtected(key => resolved.writes.has(key))) resolved = resolve();
 
-  // A null has no effect while a key is stored below it. Above a kept secret, that is what the user has asked for.
+  // A kept secret cancels an imported null above it. That is intended, so it needs no warning.
   const hidden = resolved.hidden.filter(
     ({ key, hiddenBy }) => wanted.has(key) || current.has(key) || !keptSecrets.has(hiddenBy),
   );
-  // A base has the form of an outline, but lists no members that could be merged.
+  // A base key looks like an outline, but must be copied and not merged.
   const bases = resolveVerbatim({ ...change, current: basesAmong(stored), goal: basesAmong(given) });
-  // A source that replaces the whole target is no layer over it.
+  // A promotion that prunes cannot have been tried as a canary layer.
   const mayBeLayer = goal.kind === 'promote' && ![...current.keys()].some(change.removes);
   return {
     ...writesOf(target, goal, new Map([...resolved.writes, ...bases.writes]), skips.has),
@@ -88,7 +88,7 @@ function keepHiddenKeys({ base, entries }: Target, goal: ValuesGoal): ValuesGoal
   return { ...goal, keeps: key => hidden.has(key) || goal.keeps?.(key) === true };
 }
 
-/** `apply` gives each layer a policy, and an empty one an outline, without which readers take it for missing. */
+/** Keeps the empty outline that `apply` gives an empty layer. Without it, readers would report the layer as missing. */
 function keepEmptyLayers({ entries, policies }: Target, goal: CopyGoal): CopyGoal {
   const pastDirectories = new Set([...unleasedTextsOf(goal.values).keys()].flatMap(directoriesOf));
   const outlines = policies
@@ -108,7 +108,7 @@ function isCopy(goal: ValuesGoal): goal is CopyGoal {
 /** The keys that a plan leaves alone. */
 class Skips {
   readonly findings: PlanFinding[] = [];
-  /** The policies with `pinned`, each under the text that its patterns begin with. */
+  /** The policies with `pinned`, indexed by their prefix up to any wildcard. */
   #pinning: { readonly prefix: string; readonly policy: PlanPolicy }[] | undefined;
   readonly reasons = new Map<string, SkipReason>();
   readonly #target: Target;
@@ -188,8 +188,8 @@ class Skips {
 }
 
 /**
- * A promotion leaves the secrets of its target alone, whether the source or the target encrypts or masks them. A rollback
- * leaves a key alone only if an encrypted part of it has changed, and restores one that is missing.
+ * A promotion skips a secret, whether the source or the target encrypts or masks it. A rollback skips a key only if an
+ * encrypted part has changed, and restores a missing key.
  */
 function reasonToKeepSecret(
   { policies, base, canonicalKey = name => name }: Target,
@@ -224,7 +224,7 @@ function resolveVerbatim({ current, goal, removes, keeps }: Change): ResolvedCha
   return { writes, hidden: [] };
 }
 
-/** The writes follow the order of the goal, on which the id of a diff depends. */
+/** The writes keep the order of the goal, because the id of a diff depends on that order. */
 function writesOf(
   { entries }: Target,
   { values, isVerbatim }: ValuesGoal,

@@ -1,4 +1,4 @@
-/* A change keeps the types, the sections and the spellings of the document around its keys. */
+/* Rules that refuse a write if it accidentally changes a type, breaks a section or respells a name. */
 
 import { isPlaceholder } from '../../document/document.ts';
 import { isJsonObject } from '../../document/json-members.ts';
@@ -37,7 +37,9 @@ class ShapeReview {
   readonly #change: Change;
   /** The keys and outlines as they are after the change. */
   readonly #result: Surroundings;
-  /** The keys that the change brings together. They never conflict with each other, as in a file with loggers. */
+  /**
+   * The keys that this change supplies. They are not checked against each other, since a file may have nested loggers.
+   */
   readonly #brought: Pick<ReadonlySet<string>, 'has'>;
   /** The outlines that come with the new values. */
   readonly #given: OutlineIndex;
@@ -58,7 +60,7 @@ class ShapeReview {
     this.#change = change;
     this.#result = new Surroundings(result);
     if (traits.isSingleKeys) this.#result.inherit(inherited);
-    // An edited document also has the stored keys, which its user has not brought.
+    // An edited document repeats the stored keys, so only its new keys count as supplied.
     const written = draft.writes.filter(({ before }) => !traits.startsFromStored || before === undefined);
     const values: ReadonlyMap<string, Version> =
       'values' in goal && !traits.startsFromStored
@@ -79,14 +81,14 @@ class ShapeReview {
     // Nobody writes `null`, `false` or brackets by mistake.
     if (type !== 'string' && type !== 'number') return;
     if (listed === undefined) yield* this.#findUnlikeValue(key, old, text);
-    // An outline has one type for all that only YAML can spell, such as `True` and `0x1F`.
+    // The outline type `yaml` covers both `True` and `0x1F`, so the stored text must tell the real type.
     else if (listed !== 'yaml' || type === 'string' || !this.#given.members.has(key)) {
       const was = listed === 'yaml' ? typeOf(old ?? '', listed) : listed;
       if (was === type || !isExpected(was) || (was === 'object' && old === undefined)) return;
-      // Ciphertext does not show its type. A password that a file had as digits may have become a word long ago.
+      // Ciphertext hides its type. A password that was imported as digits may have been changed to a word since.
       if (old !== undefined && isArmoured(old)) {
         if (looksSecret({ key, text })) return;
-        // Readers take `off` for a boolean. Any other text, such as `30s` after an emergency, has no type left to lose.
+        // If the stored text has lost the type already, like a forced `30s`, allow the write. `off` is still a boolean.
       } else if (old !== undefined && typeOf(old, listed) === type && !isSwitch(old)) return;
       yield { code: 'retyped', keys: [key], was };
     }
@@ -113,7 +115,7 @@ class ShapeReview {
       yield { code: 'second-spelling', keys: [nested], later: key };
   }
 
-  /** No new key is a second spelling of a member that stays, or begins a second spelling of its section. */
+  /** Finds an existing member or section that a new key, or its section, spells differently. */
   *findSecondSpelling(key: string): Iterable<Finding> {
     if (this.#inheritedAt(key) !== undefined) return;
     const result = this.#result;
@@ -141,7 +143,7 @@ class ShapeReview {
     if (original !== undefined) yield { code: 'new-spelling', keys: [key], original };
   }
 
-  /** No new key hides a listed member, or is hidden by one, or makes a section of the start of a listed name. */
+  /** Finds a new key that hides a listed member, is hidden by one, or splits a listed name that has a slash. */
   *findBrokenSections(key: string): Iterable<Finding> {
     const result = this.#result;
     const members = this.#inheritedAt(key) === undefined ? result.membersBelow(key) : [];
@@ -160,7 +162,9 @@ class ShapeReview {
       : { code: 'below-inherited', keys: [key], source };
   }
 
-  /** A plain value that no outline lists keeps the keys below it, as a logger does. So does `{}` outside an exact object. */
+  /**
+   * An unlisted scalar does not hide the keys below it, as with nested loggers. Nor does `{}` outside an exact object.
+   */
   #hidesKeysBelow(key: string): boolean {
     const text = this.#result.values.get(key);
     if (text === undefined) return false;
@@ -170,7 +174,7 @@ class ShapeReview {
     );
   }
 
-  /** Takes a key, or the directory of a section. A section is brought along by its outline. */
+  /** Whether an existing key, or section if `key` ends in a slash, is not among those that the change supplies. */
   #stays(key: string): boolean {
     if (key.endsWith('/')) return this.#hadOutline(key) && !this.#given.directories.has(key);
     return !this.#brought.has(key) && (this.#result.values.has(key) || !this.#given.members.has(key));
@@ -205,7 +209,7 @@ class ShapeReview {
   }
 }
 
-/** A string or a null may become anything. */
+/** Whether the review enforces this type. A string or a null may become anything. */
 function isExpected(type: MemberType): type is 'boolean' | 'number' | 'array' | 'object' {
   return type !== 'string' && type !== 'null' && type !== 'yaml';
 }

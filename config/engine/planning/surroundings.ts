@@ -10,7 +10,7 @@ import type { Inheritance } from './inheritance.ts';
 /** A variable such as `DB_POOL_SIZE` is looked up for a path of up to this many names. */
 const MAX_JOINED_NAMES = 3;
 
-/** The keys that a target needs for these writes, whatever it holds. */
+/** The keys to load before reviewing a write to `key`, whatever the store holds. */
 export function keysAround(key: string): string[] {
   const spellings = usualSpellingsOf(key);
   const directories = [key, ...spellings].flatMap(directoriesOf);
@@ -24,7 +24,7 @@ export function keysAround(key: string): string[] {
   return [...new Set(around)].filter(other => other !== '');
 }
 
-/** The keys of the listed members that these new keys may conflict with. Call it again with those, since an outline may name more. */
+/** The listed members that these new keys may conflict with. Load them and call this again, as they may list more. */
 export function listedRivalsOf(keys: Iterable<string>, known: Target['entries']): Set<string> {
   const document = new Surroundings(known);
   const rivals = new Set<string>();
@@ -34,11 +34,11 @@ export function listedRivalsOf(keys: Iterable<string>, known: Target['entries'])
   return rivals;
 }
 
-/** An outline still lists a member that was removed. */
+/** An entry in `members` does not prove that the key exists: an outline still lists a removed member. */
 export class Surroundings extends OutlineIndex {
   #membersByParent: Map<string, string[]> | undefined;
   #keysBySpelling: Map<string, string[]> | undefined;
-  /** For each listed name with a slash, its key, by the directory that its first part looks like. */
+  /** Maps the first segment of each listed name with a slash, such as `example.com/`, to the member's key. */
   #namesWithSlash: Map<string, string> | undefined;
 
   constructor(versions: Target['entries']) {
@@ -57,7 +57,9 @@ export class Surroundings extends OutlineIndex {
       if (!isObject && !this.values.has(key)) this.values.set(key, value);
   }
 
-  /** Properties can have outlines too, but no parent lists their objects. So a logger may get a parent. */
+  /**
+   * True only for an object that its parent lists. Imported properties have none, so a logger may get a parent logger.
+   */
   isSection(key: string): boolean {
     return this.members.get(key)?.type === 'object';
   }
@@ -83,7 +85,7 @@ export class Surroundings extends OutlineIndex {
     return [...sections, ...this.#spelledLike(key)];
   }
 
-  /** A name such as `_` adds nothing to the spelling of its section, but is no rival of it. */
+  /** Excludes the key itself and its parents: `db/_` normalises to the same text as `db`. */
   otherSpellingsOf(key: string): string[] {
     return this.#spelledLike(key).filter(other => !`${key}/`.startsWith(`${other}/`));
   }
@@ -119,8 +121,8 @@ export class Surroundings extends OutlineIndex {
 const WORD_END = /[./_-]|(?<=[a-z\d])(?=[A-Z])/g;
 
 /**
- * `env` has one variable, and Spring one property, for names that differ only by case or in their separators. A separator
- * between digits stays, since `10.0.1.11` is not `10.0.11.1`. So does one at the start, which a key may lack.
+ * Normalises case and separators, which `env` and Spring ignore. A separator between digits stays, since `10.0.1.11` is
+ * not `10.0.11.1`. A leading separator stays too, since `/a` and `a` are different keys.
  */
 function plainSpellingOf(key: string): string {
   return key
@@ -129,7 +131,7 @@ function plainSpellingOf(key: string): string {
     .replace(/(?<=\D)_|(?<=\d)_(?!\d)/g, '');
 }
 
-/** No outline lists the keys of a `.env` file, but a name such as `DB_HOST` gives them away. */
+/** Recognises a key from a `.env` file, which has no outline, by a name such as `DB_HOST`. */
 export function isVariableName(key: string): boolean {
   return /(?:^|\/)[A-Z][A-Z\d]*(?:_[A-Z\d]+)+$/.test(key);
 }
@@ -140,7 +142,7 @@ export function nestedSpellingOf(key: string): string {
   return key.slice(0, nameStart) + key.slice(nameStart).replaceAll('.', '/');
 }
 
-/** The other spellings that count although no outline lists them. They cannot be searched for, so these are looked up. */
+/** The likely other spellings of a key. Without an outline they cannot be searched for, so each is looked up. */
 function usualSpellingsOf(key: string): string[] {
   const directories = directoriesOf(key);
   const directory = directories.at(-1) ?? '';

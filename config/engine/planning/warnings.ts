@@ -1,5 +1,3 @@
-/* What `plan` can find. */
-
 import { quoteForShell } from '../../../src/wire/shell.ts';
 import { excerpt } from '../../../src/wire/text.ts';
 import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';

@@ -8,7 +8,7 @@ export interface Hider extends LayerKey {
   readonly isNull: boolean;
 }
 
-/** For each layer, the hiders of its keys. A key that a later layer simply has too is overridden, and not hidden. */
+/** For each layer, maps its hidden keys to what hides them. A key that a later layer merely overrides is not hidden. */
 export function findHiders(
   root: Place,
   layerCount: number,

@@ -5,7 +5,10 @@ import { type ConfigNode, Literal } from '../../document/tree.ts';
 import { isArmoured, mayHoldCiphertext, type Secret, secretsInValue } from '../secrets.ts';
 import { isBlankName, type LayerKey, type Place, type StoredValue } from './precedence.ts';
 
-/** A member has a value, or members. It has both only for a reader that keeps the keys below a value. */
+/**
+ * A node of the merged document, with its provenance. It has either a value or members. It has both only for a reader
+ * that keeps the keys below a value.
+ */
 export interface Member<Value = ConfigNode> {
   readonly value?: Value;
   /** Where `value` is stored, and with which type. For a member of a JSON object, that is the whole object. */
@@ -19,11 +22,11 @@ export interface Member<Value = ConfigNode> {
   readonly base?: StoredValue | undefined;
 }
 
-/** How a reader understands one path. */
+/** A reader's strategy for one path: how to parse its value, and which members to visit. */
 export interface Interpreter<Value> {
   /** Undefined rejects the value, so that the lower layers apply. `overridden` is the member of a lower JSON object. */
   parse(stored: StoredValue, overridden: Value | undefined, place: Place): Value | undefined;
-  /** The members to read: all, all if the document is exact, or those with these names, which needs no scan. */
+  /** The members to read. `exact` means all, but only in layers with an outline. A list of names avoids a scan. */
   readonly names: 'all' | 'exact' | readonly string[];
   member(name: string, parent: Place): Interpreter<Value>;
   /** The object that the members override if no layer stores one. */
@@ -32,7 +35,7 @@ export interface Interpreter<Value> {
   keepsKeysBelow?(stored: StoredValue): boolean;
 }
 
-/** `inherited` is what an object further up has here. Returns undefined if the layers add nothing to that. */
+/** `inherited` is this member in an enclosing JSON object. Returns undefined if the layers add nothing to it. */
 export function merge<Value>(
   place: Place,
   interpreter: Interpreter<Value>,
@@ -49,7 +52,7 @@ export function merge<Value>(
   return members === undefined ? own : { ...own, members };
 }
 
-/** Applies the keys below a path over `lower`. Undefined if no layer after that of its value has any for the reader. */
+/** Applies the keys below a path over `lower`. Undefined if no layer above the winning value has any to read. */
 function mergeMembers<Value>(
   place: Place,
   interpreter: Interpreter<Value>,
@@ -75,7 +78,7 @@ function mergeMembers<Value>(
   if (object === undefined) return undefined;
 
   const base = lower.base ?? lower.source;
-  // A setting with a null default takes any value, so its members replace a secret that it cannot read.
+  // Unless the reader is a setting with a null default, it needs the ciphertext below: that may hold an object.
   if (base !== undefined && names !== 'exact' && maySealObject(base))
     return { members, object, base, secrets: secretsInValue(base.key, base.text) };
   return { members, object, base: isLowerObject ? base : undefined };

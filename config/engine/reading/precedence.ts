@@ -1,7 +1,7 @@
 /*
- * How layers override each other. At each path, the value of the last layer that has one replaces everything that the
- * layers up to that one have there, even if it is a JSON object. The keys of later layers replace single members.
- * A YAML name without a value is a null that gives way to the object of an earlier layer.
+ * Layer precedence. At each path, the last layer with a value wins, and that value replaces everything at or below the
+ * path in its own and in lower layers. The keys of higher layers then override single members. A YAML name without a
+ * value is a null, except that it does not replace an object.
  */
 
 import { byCodePoint } from '../../../src/wire/key-order.ts';
@@ -24,7 +24,7 @@ export interface StoredValue extends LayerKey {
   readonly node: DocumentNode;
 }
 
-/** A path in one layer. */
+/** One path in one layer. */
 interface Site extends LayerKey {
   /** What the keys of its members begin with. */
   readonly directory: string;
@@ -34,7 +34,7 @@ interface Site extends LayerKey {
   lookedUp?: Map<string, Site>;
 }
 
-/** One path in all layers. */
+/** A cursor on one path across a stack of layers, lowest first. Navigating returns a new `Place`. */
 export class Place {
   /** The value of the last layer that has one. */
   readonly value: StoredValue | undefined;
@@ -119,8 +119,8 @@ export class Place {
   }
 
   /**
-   * The members of all layers, in the order that their outlines record. Otherwise lower layers come first, each in the
-   * order of its keys, or with `sortsNames` in that of its names if it is exact.
+   * The members of all layers, in their recorded order. Without one, lower layers come first, and each layer is in key
+   * order. `sortsNames` sorts an exact object by name instead.
    */
   *members(sortsNames = false): Generator<[name: string, place: Place], void> {
     const sitesByName = new Map<string, Site[]>();

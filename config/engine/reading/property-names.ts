@@ -24,7 +24,7 @@ export interface Property extends NamedKey {
 interface ListedProperty extends Property {
   name: string;
   readonly isBelowValue: boolean;
-  /** The name with each step in its own brackets, as 0.7.0 wrote it, if that differs. */
+  /** The fallback after a name collision, with each step in its own brackets. Undefined if it equals `name`. */
   readonly literalName: string | undefined;
 }
 
@@ -34,7 +34,9 @@ type PlainPathTest = (steps: string) => boolean;
 const PLAIN_NAME = /^[\w.-]+$/;
 /** A name that is written as Spring spells it already: `hosts[0]`, `routes[/api/**]` or `[/admin]`. */
 const INDEXED_NAME = /^[\w.-]*(?:\[[^\]]*\][\w.-]*)+$/;
-/** The steps into which the import of a properties file splits a name in quotes, such as Quarkus's `"com.shop.cart"`. */
+/**
+ * The steps into which the import of a properties file splits a name in quotes, such as Quarkus's `"com.shop.cart"`.
+ */
 const QUOTED_WORDS = /^"[\w$-]+(?:\/[\w$-]+)*"(?:\[\d+\])*$/;
 /** Brackets, or the text between dots and brackets. */
 const ELEMENT = /\[[^\]]*\]|[^.[]+/g;
@@ -51,7 +53,7 @@ export function findOverriddenInSpring<Key extends NamedKey>(all: readonly Key[]
 export function listProperties(document: Member): { properties: Property[]; findings: ReadFinding[] } {
   const all: ListedProperty[] = [];
   for (const [name, member] of membersOf(document)) addProperties(all, [name], member, false);
-  // A name that only brackets or quotes make ambiguous keeps both values, since it can fall back to its literal name.
+  // A collision that only brackets or quotes cause is resolved by the literal name, so both values stay.
   const hasDots = ({ source: { key, layer } }: Property): boolean => key.includes('.', layer.prefix.length);
   const dotted = new Set(all.filter(hasDots).map(({ name }) => name));
   const rivals = all.filter(({ name, literalName }) => literalName === undefined || dotted.has(name));
@@ -90,7 +92,7 @@ function withUniqueNames(all: readonly ListedProperty[]): Property[] {
     if (!property.isBelowValue && property.literalName === undefined) takeNameOrThrow(property);
   for (const property of all)
     if (!property.isBelowValue && property.literalName !== undefined) takeNameOrThrow(property);
-  // The other formats hide a key below a value, so it gives way to any other that has its name.
+  // Other formats hide a key below a value, so such a key loses a name collision.
   return all.filter(property =>
     property.isBelowValue ? takeName(property) === undefined : !duplicates.has(property),
   );
@@ -162,7 +164,7 @@ function addProperties(
     addProperties(properties, [...path, name], child, isBelowValue || isLeaf);
 }
 
-/** The names of a key that has no outline. */
+/** The property names for the path of a key that has no outline. */
 export function namesOfPath(path: readonly string[]): Omit<NamedKey, 'source'> {
   return { name: nameOf(path), mapNames: mapNamesOf(path, () => true) };
 }
@@ -175,7 +177,7 @@ function mapNamesOf(path: readonly (string | number)[], isPlain: PlainPathTest):
   return path.flatMap((step, depth) => (isIndexName(step) ? nameOf(path.slice(0, depth), isPlain) : []));
 }
 
-/** Whether some steps are segments of a key that no outline describes. In JSON or an exact import, a quote is data. */
+/** Whether `steps` are segments of a key without an outline. Only there are quotes syntax, and not part of a name. */
 function isPlainPath({ key, layer, node }: StoredValue, steps: string): boolean {
   const start = `${key}/`.lastIndexOf(`${steps}/`);
   if (start < layer.prefix.length) return false;

@@ -1,4 +1,6 @@
-/* The ways in which readers differ, and what each means for a stored text. `READERS` in ../read.ts chooses among them. */
+/*
+ * The ways in which readers differ, and what each means for a stored text. `READERS` in ../read.ts chooses among them.
+ */
 import { jsonTextOf } from '../../document/json-text.ts';
 import { readValue } from '../../document/shape.ts';
 import {
@@ -28,7 +30,7 @@ export interface ReadOptions {
    * How a text is read outside exact documents.
    * - `text`: as a string. A setting then parses it by the type of its default.
    * - `json`: as JSON, if it is valid and the schema allows its type.
-   * - `switches`: as `json`. In any document, `False` without a type is a boolean too, as is `off` where one is expected.
+   * - `switches`: as `json`, but words such as `False` and `off` may be booleans, in any document (`switches.ts`).
    * - `reimportable`: as JSON only if an import would store the same text again. A JSON object stays a string.
    */
   readonly plainValues: 'text' | 'json' | 'switches' | 'reimportable';

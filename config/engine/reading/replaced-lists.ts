@@ -1,6 +1,6 @@
 /*
- * A properties file has a key for each item of a list, such as `hosts[1]`. As in Spring, a layer that has item 0, or the
- * list as one value, replaces the whole list of the earlier layers. Any other item overrides only itself.
+ * A properties file has a key for each item of a list, such as `hosts[1]`. As in Spring, a layer that has item 0, or
+ * the list as one value, replaces the whole list of the earlier layers. Any other item overrides only itself.
  */
 import { directoryOutlinedBy, parseOutline } from '../../document/outline.ts';
 import { findOverridden, listsOf, type NamedKey, namesOfPath } from './property-names.ts';
@@ -22,7 +22,7 @@ export function withoutReplacedItems(
   const all = layers.flatMap(namedKeysOf);
   const overridden = findOverridden(all, idOf);
   const current = all.filter(key => !overridden.has(key));
-  // A key that is simply overridden stays, since it gives its override a type and a place in the order.
+  // Keep a key that is overridden under the same name, since its override inherits its type and position.
   const currentIds = new Set(current.map(({ name }) => idOf(name)));
   const replaced = [...overridden].filter(({ name }) => !currentIds.has(idOf(name)));
   return {
@@ -35,7 +35,7 @@ export function withoutReplacedItems(
   };
 }
 
-/** Whoever sets only `servers[0].port` in a later layer may not mean to drop `servers[0].host`, as Spring does. */
+/** Warns if a later layer sets only `servers[0].port`, which drops `servers[0].host` as it does in Spring. */
 export function findReplacedItems(
   overridden: Iterable<NamedKey>,
   current: readonly NamedKey[],

@@ -9,10 +9,7 @@ export function withSlashes(key: string): string {
   return key.replaceAll('.', '/');
 }
 
-/**
- * The items for which their layer has a later write with the same id and another text. Writes of one revision have no
- * order.
- */
+/** Finds the items that a later write to the same layer replaces, under the same id and with a different text. */
 export function findSuperseded<Item extends { readonly source: LayerKey }>(
   items: readonly Item[],
   idOf: (item: Item) => string,

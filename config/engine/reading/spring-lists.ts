@@ -1,6 +1,6 @@
 /*
- * Spring Boot takes most lists whole from their last source. But it follows the imports and includes of every source (see
- * its `ConfigDataEnvironment`), and a merged document has only the last list. So that one must have all earlier items.
+ * Spring Boot takes most lists whole from the last source, but it follows the imports and includes of every source (see
+ * `ConfigDataEnvironment`). A merged document has only the last list, which must therefore repeat all earlier items.
  */
 import { isArmoured } from '../secrets.ts';
 import { findOverriddenInSpring, type NamedKey } from './property-names.ts';
@@ -40,7 +40,7 @@ export function findDroppedItem<Property extends ListProperty>(
   return undefined;
 }
 
-/** Follows the place of the later list. It quotes no item, since the URL of a config server may hold a password. */
+/** The message to print after the location of the later list. It quotes no item, since a URL may hold a password. */
 export function describeDroppedItem(list: string, earlierPlace: string): string {
   return `lacks an item of the ${list} in ${earlierPlace}, which Spring would use too; repeat the earlier items at the start of this list`;
 }

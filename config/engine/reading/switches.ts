@@ -12,8 +12,9 @@ import type { ReadFinding } from './warnings.ts';
 const SWITCH_WORD = /^\s*(?:true|false|yes|no|on|off)\s*$/i;
 
 /**
- * The boolean that a word stands for, where an outline or a schema has one. Without a type, `True` and `False` count,
- * and over a boolean those two words in any case. `overridden` is the member of a lower JSON object.
+ * Converts a word such as `off` to a boolean if an outline or a schema expects one. Without a type, it converts only
+ * `True`, `TRUE` and the same forms of false, or any capitalisation that overrides a boolean. `overridden` is the
+ * member of a lower JSON object.
  */
 export function booleanOfSwitch(
   stored: StoredValue,
@@ -28,7 +29,7 @@ export function booleanOfSwitch(
   return new Literal(String(/true|yes|on/i.test(text)));
 }
 
-/** For an export, which keeps the stored text. */
+/** Finds the booleans that an export writes as strings, because it keeps the stored text. */
 export function findSwitchesAsText(members: readonly Member[]): ReadFinding[] {
   const keys = members.flatMap(({ value, source }) =>
     source !== undefined && SWITCH_WORD.test(source.text ?? '') && !isBoolean(value) && expectsBoolean(source)

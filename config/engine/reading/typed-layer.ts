@@ -1,4 +1,7 @@
-/* One layer, read with the names and types that its keys will have once the layers are promoted into one prefix. */
+/*
+ * Reads one layer of a stack. Its keys get the names and types that they would have if all layers were promoted into
+ * one prefix, so that a canary sees what production will see.
+ */
 import { partitionPoint } from '../../../src/collections/partition-point.ts';
 import { byCodePoint } from '../../../src/wire/key-order.ts';
 import { Document, type DocumentNode } from '../../document/document.ts';
@@ -40,7 +43,7 @@ export interface Layer {
   readonly isSecret?: (key: string, text: string) => boolean;
 }
 
-/** A layer is scanned for this many subtrees. For more, it is cheaper to sort its keys. */
+/** After this many scans for a subtree, it is cheaper to sort the keys and use binary search. */
 const MAX_SCANS = 4;
 
 /** Looks keys up directly where it can, so that reading one setting does not scan the layer. */
@@ -124,7 +127,7 @@ export class TypedLayer {
     return [key, ...keys.slice(start, end)].flatMap(other => entries.get(other) ?? []);
   }
 
-  /** The nodes take more memory than the entries, and a result refers to its layers for as long as it is used. */
+  /** Frees the cached nodes. They are larger than the entries, and a result keeps its layers alive. */
   forgetSubtrees(): void {
     this.#subtrees.clear();
     this.#outlinedLayers.clear();
@@ -142,8 +145,8 @@ export class TypedLayer {
   }
 
   /**
-   * The key that an outline lists for a name, or `directory + name` if the layer has data there. Otherwise the name loses
-   * its outer slashes, as in `raftline import`.
+   * The key that an outline lists for a name, or `directory + name` if the layer has data there. Otherwise the name
+   * loses its outer slashes, as in `raftline import`.
    */
   keyOf(directory: string, name: string): string {
     const path = this.#listedPathOf(directory, name);
@@ -229,7 +232,6 @@ export class TypedLayer {
     return this.#stack.some(layer => layer.#ownOutlines(this.#keyIn(layer, directory))?.get(name)?.bare);
   }
 
-  /** Whether the text of a key is a secret. */
   isSecret(key: string, text: string): boolean {
     return this.#layer.isSecret?.(key, text) === true;
   }
@@ -304,18 +306,18 @@ export class TypedLayer {
   #adopts(other: TypedLayer, key: string, path: string, { name, type }: ListedMember): boolean {
     const isUpper = other.index > this.index;
     if (!isObjectListed(name, path)) return !isUpper && this.#textOf(key) !== undefined;
-    // The rest concerns a name such as `/api`, whose path may also be that of another member, `api`.
-    // An outline still lists a member that was removed, and a promotion does not copy that.
+    // The rest handles a name such as `/api`, which shares its path with `api`. Ignore an upper layer's entry for a
+    // removed member, since a promotion would not copy it.
     if (isUpper && type !== 'null' && !other.#hasData(this.#keyIn(other, key))) return false;
     if (this.#textOf(key) === undefined) {
       const mayHaveMembers = isUpper || type === 'object' || type === 'null';
       return mayHaveMembers && this.#hasKeysBelow(key) && !this.#ownOutlines(`${key}/`);
     }
-    // Promoted into one prefix with a later layer's outline, the value has the name that this outline gives it.
+    // If a later layer has an outline for this directory, that outline would name the value after a promotion.
     const directory = key.slice(0, key.lastIndexOf('/') + 1);
     const isOutlined = (layer: TypedLayer) => layer.#ownOutlines(this.#keyIn(layer, directory)) !== undefined;
     if (!isUpper && this.#stack.slice(other.index + 1).some(isOutlined)) return false;
-    // A layer in between that describes its own value has replaced the listing.
+    // An intermediate layer with its own value and outline replaces the entry.
     const between = isUpper ? [this] : this.#stack.slice(other.index + 1, this.index + 1);
     return !between.some(layer => {
       const ownKey = this.#keyIn(layer, key);

@@ -1,5 +1,3 @@
-/* What `read` and its readers can find. */
-
 import { type Describers, listKeys, quoteKey } from '../findings/phrases.ts';
 
 export type ReadFinding =

@@ -18,9 +18,9 @@ const ADDRESS_NAME = /(?:host|hostname|port|address|addr|server|endpoint)$/i;
 const URL_PASSWORD = /:\/\/[^\s/:@]*:([^\s/]+)@/;
 
 /**
- * The text of a decrypted secret appears in a plain value. If the secret has also left its place for no other encrypted
- * one, it was renamed, and the plan is refused. What may be a coincidence, as with the password `postgres`, causes only
- * a warning.
+ * Finds the text of a decrypted secret in a plain value. If the secret is also no longer encrypted anywhere, it was
+ * renamed out of its pattern, and the plan is refused. A possible coincidence, as with the password `postgres`, causes
+ * only a warning.
  */
 export function* exposedSecrets(change: Change): Iterable<SecretFinding> {
   const secretsByText = decryptedSecretsOf(change);
@@ -33,7 +33,7 @@ export function* exposedSecrets(change: Change): Iterable<SecretFinding> {
     const isCopy = (leaf: Leaf | undefined) =>
       leaf !== undefined && isPlain(leaf) && reveals(leaf.text, text);
     const copies = added.filter(leaf => isCopy(leaf) && !isCopy(before.get(leaf.key)));
-    // A plain value that already had this text may be renamed, as with a section whose user and password are equal.
+    // No new copy: a plain value with this text was only renamed, such as a user name that equals the password.
     if (copies.length <= removed.filter(leaf => isCopy(leaf) && !isPlain(after.get(leaf.key))).length)
       continue;
     const copied: string[] = [];
@@ -103,7 +103,10 @@ function itemIdOf(leaf: ValuePart): string {
   return `${placeOf(leaf)}\0${leaf.text}`;
 }
 
-/** A renamed secret is the whole text of a new member. A credential also counts in an existing member, or in a URL. */
+/**
+ * Whether a match may be a coincidence. It is not if the secret is the whole value of a new member, or if a credential
+ * is the whole value of any member or the password of a URL.
+ */
 function mayBeChance(secret: ValuePart, copy: string, memberExisted: boolean): boolean {
   const { key, text } = secret;
   if (COMMON_TEXT.test(text) || (ADDRESS_NAME.test(key) && ADDRESS.test(text))) return true;

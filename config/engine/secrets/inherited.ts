@@ -1,4 +1,4 @@
-/* A secret that a layer inherits counts as stored. So the rules for a replacement also see what a new key overrides. */
+/* Applies the rules for replacing a secret to inherited secrets too. */
 
 import { isJsonObject } from '../../document/json-members.ts';
 import { isOutline } from '../../document/outline.ts';
@@ -16,8 +16,8 @@ export function alsoInherited<Found>(rule: (change: Change) => Iterable<Found>):
 }
 
 /**
- * The same change, as if the inherited values were stored: each write has the value that it overrides as its `before`. A
- * value in the place of an inherited section removes the members of that section. A null has no key of its own.
+ * Restates a change as if the inherited values were stored: the `before` of each write is the value that it overrides.
+ * A null, or a value in the place of an inherited section, appears as a removal of what it covers.
  */
 function overridesOf(change: Change): Change {
   const { values, policies } = change.inherited;

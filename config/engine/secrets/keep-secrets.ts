@@ -32,7 +32,7 @@ import {
 import { realSecretsOf } from './replacements.ts';
 import type { SecretFinding } from './warnings.ts';
 
-/** Makes a goal that has the stored secrets in the place of its blanks. */
+/** Rewrites the goal of an import so that stored secrets fill its blanks. */
 export class SecretKeeper {
   /** The keys that stay as they are. */
   readonly kept = new Set<string>();
@@ -42,7 +42,7 @@ export class SecretKeeper {
   readonly #inherited: Inheritance;
   /** The new key of each member of a list of properties. Undefined if its item has no match. */
   readonly #newKeys = new Map<string, string | undefined>();
-  /** Those members whose position in the list the file fills. */
+  /** The stored list members whose index the file also uses. */
   readonly #overwritten = new Set<string>();
   /** The members of the lists in which the file has a new item without a secret. */
   readonly #besideNewItem = new Set<string>();
@@ -59,7 +59,7 @@ export class SecretKeeper {
     const goal = this.#goal;
     const values = new Map(goal.values);
     const isFilled = filledKeysOf(goal.values);
-    /** The keys that a secret leaves or arrives at. */
+    /** The old and the new keys of the secrets that move within a list. */
     const shifted = new Set<string>();
     this.#followProperties(propertiesOf(base, entries), propertiesOf(base, goal.values));
     for (const [oldKey, { value: stored, lease, ...origin }] of entries) {
@@ -101,13 +101,16 @@ export class SecretKeeper {
     return { ...goal, values, keeps, removes };
   }
 
-  /** This cannot be refused, since ciphertext may hold that very reference from the last import. */
+  /**
+   * Whether the file has a reference such as `${PASSWORD}` for a secret. It is skipped rather than refused, because the
+   * stored ciphertext may hold the same reference.
+   */
   #isReferenceTo(stored: ConfigNode, wanted: ConfigNode | undefined): boolean {
     if (this.#goal.isExport || typeof wanted !== 'string') return false;
     return isStandIn(wanted) && !isBlankText(wanted) && !(typeof stored === 'string' && isStandIn(stored));
   }
 
-  /** Whether the file would empty or remove a key if that were no secret. A masked value asks for nothing. */
+  /** Whether the import would have emptied or removed this key, had it not been a secret. A mask does neither. */
   #wouldErase(key: string): boolean {
     const { values, removes, keeps } = this.#goal;
     if (keeps?.(key)) return false;
@@ -124,7 +127,7 @@ export class SecretKeeper {
     return this.#outlines.nulls.has(key) ? this.#outlines.index.members.get(key) : undefined;
   }
 
-  /** A layer keeps a secret of its base by not overriding it. Returns the nulls that then only remove the layer's own keys. */
+  /** Drops the blanks that would override inherited secrets. Returns the dropped nulls, which still remove own keys. */
   #keepInherited(): string[] {
     const nulls = new Set<string>();
     const { values, policies } = this.#inherited;
@@ -145,7 +148,7 @@ export class SecretKeeper {
     return [...nulls];
   }
 
-  /** The file has a value in the place of a stored JSON object. That may only be a new secret for the whole object. */
+  /** Refuses a scalar in the place of a JSON object with secrets, unless the key as a whole is sensitive. */
   #refuseValueOver(key: string, leaves: readonly ValuePart[]): void {
     const { isExport, isVerbatim } = this.#goal;
     if (!isExport && !isVerbatim && !isSensitive(this.#target.policies, key))
@@ -165,7 +168,8 @@ export class SecretKeeper {
           if (positions.has(key)) this.#overwritten.add(leaf.key);
           else if (stored.key === wanted.key) this.#overwritten.delete(leaf.key);
         }
-      // A list that was shortened without --prune ends in stale copies, which must not make their originals ambiguous.
+      // Ignore the stale tail of a list that was shortened without --prune, since its copies would make matches
+      // ambiguous.
       const originals = new Set(
         oldItems.filter(({ key }) => positions.has(key)).map(item => contentOf(policies, item)),
       );
@@ -229,7 +233,7 @@ export class SecretKeeper {
     return text === jsonTextOf(old, key) ? stored : text;
   }
 
-  /** `wanted` is undefined for a missing member, and so is the result if that has no secret. */
+  /** Copies the stored secrets into the blanks of `wanted`. Undefined stands for a missing member. */
   #restore(key: string, stored: ConfigNode, wanted: ConfigNode | undefined): ConfigNode | undefined {
     const isBlank = isBlankNode(wanted) || this.#isReferenceTo(stored, wanted);
     if (stored instanceof Map) {
@@ -268,7 +272,7 @@ export class SecretKeeper {
     });
   }
 
-  /** Beside a new item without a secret, the stored item was probably edited, and not removed. */
+  /** Reports secrets whose item has no match. A new item without a secret suggests an edit, so that case is refused. */
   #drop(leaves: readonly ValuePart[], hasNewItem: boolean): void {
     this.#report('secret-unmatched', leaves);
     const marked = leaves.filter(({ key }) => hasNewItem && isSensitive(this.#target.policies, key));
@@ -292,7 +296,7 @@ export class SecretKeeper {
   }
 }
 
-/** Keys are stored sorted, so the file says which string of an item is the first. */
+/** Sorts the strings of each item in the order of the file, since stored keys have no order. */
 function inOrderOf(file: readonly ListItem[], items: readonly ListItem[]): ListItem[] {
   const names = new Set(file.flatMap(item => item.strings.map(({ key }) => key.slice(item.key.length))));
   const ranks = new Map([...names].map((name, rank) => [name, rank]));

@@ -1,6 +1,6 @@
 /*
- * Which item of a stored list an item of a file stands for. Items may have been added, removed or reordered, and none
- * may get the secret of another.
+ * Matches the list items of a file with the stored items. Items may have been added, removed or reordered, and no item
+ * may receive the secret of another.
  */
 import type { ValuePart } from '../../document/encrypted.ts';
 import type { PlanPolicy, Version } from '../planning/goals.ts';
@@ -15,10 +15,7 @@ export interface ListItem {
   readonly strings: readonly ValuePart[];
 }
 
-/**
- * For each wanted item, the index of its stored item, if it has one. A stored item without a name is also matched by one
- * that has only now been given a name.
- */
+/** For each wanted item, the index of the matching stored item, if any. Adding a `name` to an item keeps its match. */
 export function matchItems(
   policies: readonly PlanPolicy[],
   stored: readonly ListItem[],
@@ -49,8 +46,8 @@ function withoutName(item: ListItem): ListItem {
 }
 
 /**
- * A match must be one to one: first on all members but the secrets, and then on a label. That is the `name`, or else the
- * first string, or else the position.
+ * Matches items one to one: first by all members except the secrets, and then by a label. The label is the `name`, or
+ * else the first string, or else the position.
  */
 function matchAsWritten(
   policies: readonly PlanPolicy[],
@@ -72,7 +69,7 @@ function matchAsWritten(
   );
 }
 
-/** Is the same for items that differ only in their secrets. An item with nothing else has only its position. */
+/** A fingerprint of an item without its secrets. An item that has only secrets is identified by its position. */
 export function contentOf(policies: readonly PlanPolicy[], item: ListItem): string {
   const members = publicOf(policies, item, item.leaves).sort();
   return JSON.stringify(members.length > 0 ? members : item.position);

@@ -1,4 +1,4 @@
-/* A secret is replaced only by a secret. These rules count secrets and ignore their positions, since list items move. */
+/* Rules against replacing a secret by something else. They compare counts and not positions, since list items move. */
 
 import { editDistance } from '../../../src/text/suggestions.ts';
 import { isCiphertext, type ValuePart } from '../../document/encrypted.ts';
@@ -79,9 +79,9 @@ export function* garbledSecrets({ traits, policies, writes }: Change): Iterable<
 }
 
 /**
- * A change loses a secret and gains plain text, which may be that secret: in the same key, as with a bare password or invalid
- * JSON, in the place of its section, or under a similar name. Encryption and masks are counted apart, since a member that is
- * only masked is stored as plain text.
+ * A change removes a secret and adds plain text that may be that secret: in the same key, in place of its section, or
+ * under a similar name. Encryption and masking are checked separately, since moving a secret from an encrypted path to
+ * a masked one also stores it as plain text.
  */
 export function* unwrappedSecrets({ policies, writes }: Change): Iterable<SecretFinding> {
   const holders = writes.filter(write => realSecretsOf(policies, write.key, oldTextOf(write)).length > 0);
@@ -144,7 +144,7 @@ export function realSecretsOf(policies: readonly PlanPolicy[], key: string, valu
   return [...secretsOf(policies, key, value)].filter(({ text }) => !isStandIn(text));
 }
 
-/** Stays the same if a leaf only moves within a list, as when an item before it is removed. */
+/** The key with all list indexes set to 0, so that it stays the same when items move. */
 export function placeOf({ key }: Pick<ValuePart, 'key'>): string {
   return key.replace(/\/\d+(?=\/|$)|\[\d+\]/g, '/0');
 }

@@ -1,4 +1,4 @@
-/* The rules about secrets that need no file of their own. `planning/rules.ts` lists all rules. */
+/* The smaller rules about secrets. `planning/rules.ts` lists all rules. */
 
 import { isPlaceholder } from '../../document/document.ts';
 import { encryptedParts, isCiphertext, recipientsOf, type ValuePart } from '../../document/encrypted.ts';
@@ -35,7 +35,7 @@ import type { SecretFinding } from './warnings.ts';
 
 /** A secret is emptied or removed, other than by moving it, or by a caller that names its key for removal. */
 export function* lostSecrets({ goal, traits, policies, writes, keyOf }: Change): Iterable<SecretFinding> {
-  // A source that keeps secrets has its own account of them.
+  // `apply` removes secrets on purpose, and `SecretKeeper` reports them for an import.
   if (traits.hasAllSecrets || traits.keepsSecrets) return;
   const named = new Set([...(('namedRemovals' in goal && goal.namedRemovals) || [])].map(keyOf));
   const emptied = writes.flatMap(({ key, before, after }) => {
@@ -66,7 +66,7 @@ function filledSecretsOf(policies: readonly PlanPolicy[], key: string, version?:
   );
 }
 
-/** An imported file has a text for a stored secret, such as `changeme`. New ciphertext is no placeholder. */
+/** An import overwrites a stored secret with plain text, which may be a dummy such as `changeme`. */
 export function* replacedSecrets({ traits, policies, writes, draft }: Change): Iterable<SecretFinding> {
   if (!traits.keepsSecrets) return;
   const old = writes.flatMap(({ key, before }) => filledSecretsOf(policies, key, before));
@@ -89,7 +89,7 @@ function jsonKeyOf(key: string, version: Version | undefined): string | undefine
   return isContainer(version?.value ?? '') && !isOutline(key, version?.value) ? key : undefined;
 }
 
-/** Such a file has a blank or a null where there is no secret to keep. */
+/** An import stores a blank or a null at a secret path, where there is no secret to keep. */
 export function* emptySecrets({ traits, policies, writes }: Change): Iterable<SecretFinding> {
   if (!traits.keepsSecrets) return;
   const blanksOf = (key: string, version: Version | undefined) => [
@@ -190,7 +190,7 @@ export function* forbiddenSecrets({ goal, policies, writes }: Change): Iterable<
   }
 }
 
-/** A new key looks like a secret, and a pattern misses it only by case or by a dot. One that was missed before may be renamed. */
+/** A new key looks like a secret, and a pattern misses it only by case or by a dot. Renaming such a key is allowed. */
 export function* nearMisses({ policies, stored, writes, keyOf }: Change): Iterable<SecretFinding> {
   const covered = writes.filter(({ key }) => sensitivePoliciesOf(policies, key).length > 0);
   const missesIn = (key: string, version: Version | undefined) => [
@@ -213,7 +213,7 @@ export function* nearMisses({ policies, stored, writes, keyOf }: Change): Iterab
 
 /** A value that looks like a secret stays plain, although its prefix encrypts others. */
 export function* plainSecrets({ goal, traits, policies, stored, writes }: Change): Iterable<SecretFinding> {
-  // A source with all its secrets is checked where the line of each is known.
+  // `apply` checks its files itself, and can name the line.
   if (traits.hasAllSecrets || !policies.some(({ encrypt }) => encrypt !== undefined)) return;
   const isEncryptedElsewhere = encryptionTestOf(policies);
   const findIn = (key: string, value?: string | null) =>
@@ -223,7 +223,9 @@ export function* plainSecrets({ goal, traits, policies, stored, writes }: Change
   else for (const { key, after } of writes) yield* findIn(key, after?.value);
 }
 
-/** Tests whether any policy would encrypt a text at a path below its own prefix. Many policies have the same patterns. */
+/**
+ * Tests whether any policy would encrypt a text at a path below its own prefix. Many policies have the same patterns.
+ */
 function encryptionTestOf(policies: readonly PlanPolicy[]): (path: string, text: string) => boolean {
   let distinct: readonly PlanPolicy[] | undefined;
   return (path, text) => {
@@ -273,7 +275,7 @@ export function* plainSources({ goal, policies, keyOf, base }: Change): Iterable
   yield { code: 'plain-source', keys, prefix: from };
 }
 
-/** Ciphertext is stored as it is. An age file does not name its recipients, so only its old key can tell what they are. */
+/** New ciphertext may be for other recipients. An age file does not name them, so compare the policy of its old key. */
 export function* foreignCiphertext({
   goal,
   traits,
