@@ -12,7 +12,7 @@ export const ASSERTION_KEYWORDS: ReadonlySet<string> = new Set([
   ...['required', 'minProperties', 'maxProperties'],
 ]);
 
-/** The number of members of an object that stands for a larger one (see `stand-in.ts`). */
+/** The property under which a stand-in carries the real member count. See `stand-in.ts`. */
 export const MEMBER_COUNT = Symbol('member count');
 
 /** Compiled assertions, with the sizes that bound their work. */

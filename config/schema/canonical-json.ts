@@ -1,6 +1,6 @@
 /*
- * The text by which `uniqueItems` compares values, and its cost. Each level of a value takes one stack frame here,
- * since a value that overflows the stack is rejected.
+ * Canonical JSON for `uniqueItems`, and the length by which it is charged. Both use only one stack frame per nesting
+ * level, because a value that overflows the stack is rejected.
  */
 
 /** Equal for equal values, whatever the order of their members. */

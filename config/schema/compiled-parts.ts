@@ -11,9 +11,9 @@ export function compiledPartsVersion(): number {
 }
 
 /**
- * Counts what a schema compiles on first use: its assertions, patterns and shapes. These can take thousands of times as
- * much memory as their text. A node evicts whole schemas, but one validation may compile more than the heap holds. So a
- * schema drops its parts when the heap is short, and compiles them again on demand.
+ * Accounts for the memory of what a schema compiles lazily: assertions, patterns and shapes. These can be thousands of
+ * times larger than their text, so one validation could fill the heap before the node evicts the schema. When the heap
+ * is short, all parts are dropped, and recompiled on demand.
  */
 export class CompiledParts {
   #bytes = 0;

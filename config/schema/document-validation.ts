@@ -1,9 +1,9 @@
 /*
  * Checks the rules that involve several keys, such as `required` and `oneOf`. A write is rejected if it adds a
- * violation of them to the document of a prefix. Keys with a lease are left out of that document, since their expiry
- * cannot be rejected and so must not add a violation.
+ * violation to the document of a prefix. Keys with a lease are left out of that document, because their expiry cannot
+ * be rejected.
  *
- * A document can have a finding for each of its keys, so no list of all findings is ever built.
+ * A document can have a finding for each of its keys, so findings are streamed and never collected in full.
  */
 import { TextIndex } from '../../src/collections/text-index.ts';
 import { THRESHOLDS } from '../../src/tuning/thresholds.ts';
@@ -101,7 +101,7 @@ function* validateDocument(
   );
 }
 
-/** The violations after a change, without those that existed before it and concern no key that it writes. */
+/** The violations that a change causes. One that existed before is tolerated, unless the change writes its key. */
 function* compare(
   schema: StandardSchema,
   { change: { before, after }, writtenKeys, extent, maxViolations }: Comparison,
@@ -135,7 +135,7 @@ function* findingsBefore(
   return (yield* schema.checkDocument(root, () => new FindingSet())).findings;
 }
 
-/** Whether an object that had too many members has even more. A key without a lease can overfill a registry. */
+/** Whether an object that was already over `maxProperties` has gained members. */
 function hasGrown(earlierCount: number, finding: Finding): boolean {
   return excessiveCountOf(finding) > earlierCount;
 }
@@ -192,7 +192,7 @@ class FindingSet implements FindingList {
     this.#memberCounts.set(idOf(finding), excessiveCountOf(finding));
   }
 
-  /** The `excessiveCountOf` an equal finding; undefined if the set has none. */
+  /** The `excessiveCountOf` of the matching finding, or undefined if the set has none. */
   memberCountOf(finding: Finding): number | undefined {
     return this.#memberCounts.get(idOf(finding));
   }

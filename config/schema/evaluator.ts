@@ -63,8 +63,8 @@ export interface EvaluationOptions {
    */
   readonly reading: 'shape' | 'rule';
   /**
-   * The document is a layer. Other layers may add members to an object that is stored as keys, so such an object breaks
-   * only the rules that no further member could repair. A stored value replaces that of other layers, and is complete.
+   * Set for a layer. Other layers may add members to an object that is stored as keys, so only violations that further
+   * members could not repair are reported. A stored value is complete, since it replaces that of lower layers.
    */
   readonly isPartial?: boolean;
   /** A ciphertext may stand for any value, so it meets every subschema but `false`, and decides no condition. */
@@ -90,7 +90,10 @@ interface Sink {
   readonly isActive: boolean;
 }
 
-/** The positions of the members that subschemas have evaluated. Tracked only for `unevaluatedProperties` and `unevaluatedItems`. */
+/**
+ * The positions of the members that subschemas have evaluated. Tracked only for `unevaluatedProperties` and
+ * `unevaluatedItems`.
+ */
 type Evaluated = BitSet | undefined;
 
 const WORK_PER_SUBSCHEMA = 15;
@@ -108,7 +111,7 @@ export class Evaluation {
   readonly #options: EvaluationOptions;
   readonly #values: NodeValues;
   #depth = 0;
-  /** How often a ciphertext was assumed to meet a subschema. If this rises, a subschema that holds is undecided. */
+  /** Counts the ciphertexts that were assumed valid. If it rises during a subschema, a positive result is uncertain. */
   #assumptions = 0;
 
   constructor(assertions: Assertions, meter: Meter, options: EvaluationOptions) {
@@ -346,7 +349,7 @@ export class Evaluation {
       yield* this.#apply(nestedProperties, place, sink, undefined);
   }
 
-  /** If an outline does, then `db/port` in the schema is such a name, and does not describe a member of `db`. */
+  /** If the outline lists a name with a slash, `db/port` in the schema is a literal name and not a nested path. */
   #listsNameWithSlash({ node: { outline }, isStoredAsKeys }: Place): boolean {
     if (outline === undefined || !isStoredAsKeys) return false;
     this.#meter.charge(outline.size);

@@ -1,6 +1,6 @@
 /*
- * Validates writes to a document that has outlines. What a key means there depends on other keys, so even the rules for
- * single keys are checked on the state after the write, as the rules that span keys are.
+ * Validates writes to a document that has outlines. The type of a key then depends on other keys, so even single-key
+ * rules are checked against the state after the write.
  */
 import { TextIndex } from '../../src/collections/text-index.ts';
 import { THRESHOLDS } from '../../src/tuning/thresholds.ts';

@@ -12,7 +12,7 @@ export const WORK_PER_KEY = 60;
 /** Reading this many keys exceeds the work limit, so further ones cannot change the verdict. */
 const MAX_KEYS = MAX_WORK_PER_REQUEST / WORK_PER_KEY + 1;
 
-/** A key of the extent is the start of a changed key. */
+/** A row refers to a prefix of a changed key, by the index of that key and a length. */
 const KEY = { changedKey: 0, length: 1 } as const;
 
 /**
@@ -37,7 +37,7 @@ export class Extent {
     this.#changedKeys = changedKeys;
   }
 
-  /** Adds the outermost object around a changed key that has a rule that spans keys, or else the key and those below it. */
+  /** Adds the outermost enclosing object that has a cross-key rule, or else just the changed key and its subtree. */
   addChangedKey(index: number, outlines: OutlineLookup): void {
     const { prefix, shape, meter } = this.#schema;
     const changedKey = this.#changedKeys[index] as string;
@@ -69,7 +69,7 @@ export class Extent {
   }
 }
 
-/** An ordered set of strings, each of which is the start of a changed key. */
+/** An ordered set of prefixes of the changed keys, stored outside the heap. */
 class KeyStarts {
   readonly #rows = new IntTable(KEY);
   readonly #known = new TextIndex(THRESHOLDS.validationCacheCharacters);

@@ -1,4 +1,4 @@
-/* Stops the reading of a schema or a value before it fills the heap of a node. Elsewhere there is always room. */
+/* Aborts the loading of a schema or a value before it fills the heap. Only nodes enforce this limit. */
 
 import { hasRoom } from '../../src/ports/room.ts';
 import { parsedJsonBytes } from '../../src/text/json-size.ts';
@@ -6,8 +6,8 @@ import { parsedJsonBytes } from '../../src/text/json-size.ts';
 /** The heap is checked each time that the result has grown by this much. */
 const CHECK_INTERVAL_BYTES = 1_000_000;
 /**
- * Loading stops this far below the limit, at which the node would end its backups and long reads, and this one too.
- * Between two checks, the tables of the largest schema can double, which takes 6 MB.
+ * Loading stops this far below the heap limit at which the node aborts backups and long reads. The margin covers the 6
+ * MB by which the tables of the largest schema can grow between two checks.
  */
 const SPARE_BYTES = 10_000_000;
 /** About what one subschema, or one position in the text, takes while a schema is read. */
@@ -22,7 +22,9 @@ export class NoRoomError extends Error {
   }
 }
 
-/** A schema can take 200 times the memory of its text, and only reading it tells. This stops that before the heap is full. */
+/**
+ * A schema can take 200 times the memory of its text, which cannot be predicted. So the heap is checked while loading.
+ */
 export class LoadGuard {
   #uncheckedBytes = 0;
 

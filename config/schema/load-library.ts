@@ -1,4 +1,7 @@
-/* Loads the validator's libraries from their packages. In the bundles of the commands, tools/build/compile.mjs replaces this file. */
+/*
+ * Loads the validator's libraries from their packages. In the bundles of the commands, tools/build/compile.mjs replaces
+ * this file.
+ */
 
 /** Loading Ajv takes about 100 ms. These parts of it are loaded first, each in a step of its own. */
 export const AJV_PARTS = [

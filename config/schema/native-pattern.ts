@@ -1,6 +1,6 @@
 /*
- * V8 compiles a regular expression during a match: for the first text, for the first two-byte text, and again once it is
- * hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match checks both first.
+ * V8 compiles a regular expression during a match: for the first text, for the first two-byte text, and again once it
+ * is hot. No timeout interrupts that, and V8 aborts if it runs out of stack or heap. So every match checks both first.
  */
 import { codeBytes, hasRoom } from '../../src/ports/room.ts';
 import { IsolatedPattern } from './isolated-pattern.ts';
@@ -12,7 +12,7 @@ const MAX_CODE_BYTES = 64 * 1_048_576;
 const STACK_BYTES_PER_ARGUMENT = 8;
 const WORK_PER_CHILD_PROCESS = 100_000;
 
-/** Only the measured heap shows how much code these hold, so all are dropped when it has no room for as much again. */
+/** A cache of compiled expressions. Their sizes are unknown, so all are dropped when V8's code could not double. */
 let expressions = new WeakMap<NativePattern, RegExp>();
 
 /** Matches with JavaScript's own engine, under a timeout. */
@@ -62,7 +62,7 @@ function hasFreeHeap(bytes: number): boolean {
   return false;
 }
 
-/** The arguments of a call are put on the stack, and an overflow there is an ordinary exception. */
+/** Probes the stack with a long argument list, since that overflow is a catchable exception. */
 function hasFreeStack(bytes: number): boolean {
   try {
     return Reflect.apply(() => true, undefined, Array(Math.ceil(bytes / STACK_BYTES_PER_ARGUMENT)));

@@ -9,7 +9,8 @@ const PART = new RegExp(
     String.raw`\{(?:\d+,)?(?<count>\d+),?\}`,
     // RE2 folds these alternatives into one class. A group that captures would add instructions to each copy.
     String.raw`(?<choice>\(\?:${CHARACTER}(?:\|${CHARACTER})+\))`,
-    // Parentheses mean nothing in a quotation, and a count after an empty one or after flags applies to the part before.
+    // Parentheses mean nothing in a quotation, and a count after an empty one or after flags applies to the part
+    // before.
     String.raw`(?<quote>\\Q.*?(?:\\E|$)|\(\?[imsU-]*\))`,
     String.raw`\((?:\?(?::|P?<\w+>))?`,
     `${CLASS}|${ESCAPE_IN_BRACES}`,

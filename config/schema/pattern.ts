@@ -13,7 +13,9 @@ const MAX_PROGRAM_SIZE = 5_000;
 const COMPILATION_BYTES_PER_ATOM = 800;
 const MAX_EXPANDED_ATOMS = 250_000;
 const WORK_PER_COMPILATION = 5_000;
-/** The memory of a compiled pattern, as measured. Each Unicode property, such as `\p{L}`, has its own table of ranges. */
+/**
+ * The memory of a compiled pattern, as measured. Each Unicode property, such as `\p{L}`, has its own table of ranges.
+ */
 const PROGRAM_BYTES = 5_000;
 const INSTRUCTION_BYTES = 200;
 const UNICODE_PROPERTY_BYTES = 30_000;

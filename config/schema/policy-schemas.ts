@@ -18,7 +18,7 @@ export interface SchemaPolicy extends EncryptionPolicy {
   readonly encryption?: readonly EncryptionPolicy[];
 }
 
-/** Adds `encryption` to a policy, unless the default is right. The same object keeps its loaded schema. */
+/** Adds `encryption` to a policy if needed. Otherwise it returns the same object, whose schema is already cached. */
 export function withEncryption<Policy extends SchemaPolicy>(
   policy: Policy,
   all: readonly EncryptionPolicy[],
@@ -113,9 +113,7 @@ export function* loadSchema(policy: SchemaPolicy): Validation<KeyRules> {
   }
 }
 
-/**
- * Whether a schema may have a rule that spans keys, such as `required`. Assumed of a standard schema until it is loaded.
- */
+/** Whether a schema may have a rule that spans keys. True for a standard schema that is not loaded yet. */
 export function maySpanKeys(policy: SchemaPolicy): boolean {
   const schema = loaded.get(policy)?.rules;
   return schema instanceof StandardSchema ? schema.spansKeys : policy.isStandard === true;

@@ -62,7 +62,7 @@ export function* checkSchemaText(text: string): Validation<SchemaReport> {
   };
 }
 
-/** The schema without the texts for people, which cost no work in a validation. A property is never a string. */
+/** The schema without titles and descriptions, which cost nothing to validate. A property named `title` stays. */
 function withoutProse(schema: object): string {
   return JSON.stringify(schema, (name, value) =>
     typeof value === 'string' && PROSE_KEYWORDS.has(name) ? undefined : value,

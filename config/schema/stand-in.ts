@@ -1,6 +1,6 @@
 /*
- * Ajv checks assertions on a JavaScript object, but an object that is stored as keys can be too large to build. Ajv gets
- * a stand-in instead, which has only what the assertions can tell apart.
+ * Ajv checks assertions on a JavaScript object, but an object that is stored as keys can be too large to build. Ajv
+ * gets a stand-in instead, which has only what the assertions can tell apart.
  */
 import { isObject } from '../../src/wire/json.ts';
 import { MEMBER_COUNT, objectConstantsOf } from './assertions.ts';
@@ -25,8 +25,8 @@ export function standInFor(node: ValueNode, assertions: SchemaObject, meter: Met
 }
 
 /**
- * An object that equals a constant exactly if the stored one does, provided that no object in the constant has more than
- * `maxCount` members. One member more is enough to make it differ. A member is parsed only when it is compared.
+ * Builds a truncated copy that compares with the constants as the stored object would. No constant has more than
+ * `maxCount` members, so one extra member is enough to differ. Members are parsed lazily.
  */
 function comparableObject(
   members: Members,

@@ -34,7 +34,6 @@ export interface KeyRules {
   subschemasOfCounter(key: string): Validation<Subschema[]>;
 }
 
-/** What a policy says about its schema. */
 export type SchemaOptions = Pick<EvaluationOptions, 'isPartial' | 'isEncrypted'>;
 
 /** The findings of a document, and the reading of its texts that gives them. */
@@ -73,7 +72,7 @@ export class StandardSchema implements KeyRules {
     this.spansKeys = closureOf([root], subschemasForKeys).some(spansKeys);
   }
 
-  /** An outline stands for its object and the nulls in it, so a rule that one of them breaks names another key. */
+  /** For an outline, this checks the object and the nulls that it lists, so the broken rule may name another key. */
   *checkKey(key: string, text: string, outlines = NO_OUTLINES): Validation<BrokenKeyRule | undefined> {
     const directory = directoryOutlinedBy(key);
     const outline = directory === undefined ? undefined : parseOutline(text);
@@ -123,7 +122,7 @@ export class StandardSchema implements KeyRules {
     newList: () => List,
   ): Validation<Evaluated<List>> {
     const findings = newList();
-    // One variable for both, so that the values that the first has parsed are garbage while the second runs.
+    // Reuse the variable, so that the first evaluation can be garbage-collected while the second runs.
     let evaluation = this.#newEvaluation(subject, 'shape');
     yield* evaluation.run(this.#root, root, findings);
     if (findings.length === 0 || !evaluation.hasAmbiguousText) return { findings, reading: 'shape' };

@@ -81,11 +81,13 @@ const NODE = {
 const [HAS_MEMBERS, IS_EXACT, HAS_ARRAY_INDEX] = [1, 2, 4];
 
 const WORK_PER_NAME = 20;
-/** Most objects are this small, and comparing their names is faster than indexing them. */
+/** Up to this many members, a linear search is faster than an index. */
 const MAX_SCANNED_MEMBERS = 6;
 const ARRAY_INDEX = /^(?:0|[1-9]\d{0,9})$/;
 const MAX_ARRAY_INDEX = 2 ** 32 - 2;
-/** A double holds an array index times this, plus the position of a member. The work limit allows fewer members. */
+/**
+ * Packs an array index and a position into one double, as index * this + position. The work limit keeps counts lower.
+ */
 const MAX_MEMBERS = 2 ** 21;
 
 /** A `DocumentNode` needs to know only whether it has members to decide what its text means. */
@@ -94,7 +96,6 @@ const SOME_MEMBERS = new Map<string, DocumentNode>();
 /** One name of a path. `end` is an offset in its key. */
 type Step = Omit<PathStep, 'shape'>;
 
-/** What `StoredDocument` needs of a `StandardSchema`. */
 interface Schema {
   readonly prefix: string;
   readonly shape: Shape;

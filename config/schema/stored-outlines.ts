@@ -17,7 +17,7 @@ import type { Meter } from './work.ts';
 const ENTRY_CHARACTERS = 24;
 /** The cache grows with the free heap, of which it takes about half a percent. */
 const FREE_BYTES_PER_CHARACTER = 2_048;
-/** Multiples of the cache's minimum size: the smallest outline that is kept once it is evicted, and all large ones together. */
+/** Relative to the minimum cache size: the smallest evicted outline to keep, and the total of all large ones. */
 const MIN_EVICTED_RATIO = 1 / 128;
 const MAX_EVICTED_RATIO = 64;
 /** Even a packed outline takes at least 1 kB of the heap, so only a few are kept below this multiple. */
@@ -32,9 +32,8 @@ interface CacheEntry {
 }
 
 /**
- * A lookup that caches the outlines that it has parsed. Keys are mostly visited in order, so a full cache keeps only
- * the directories around the current one. A key with a lease is no outline. Parsing brings the end of `meter`'s step
- * closer.
+ * An outline lookup with a bounded cache. Keys are mostly visited in order, so a full cache keeps only the ancestors of
+ * the current directory. A key with a lease is not an outline. Parsing counts towards the time slice of `meter`.
  */
 export function outlinesOf(view: Pick<KeyView, 'get'>, meter?: Meter): OutlineLookup {
   let cache = new Map<string, CacheEntry>();
@@ -69,7 +68,9 @@ export function outlinesOf(view: Pick<KeyView, 'get'>, meter?: Meter): OutlineLo
   };
 }
 
-/** The long outlines of the last requests, by their text. Any full garbage collection between two requests frees them. */
+/**
+ * The long outlines of the last requests, by their text. Any full garbage collection between two requests frees them.
+ */
 let recent: WeakRef<{ readonly outlines: Map<string, Outline | undefined>; characters: number }> | undefined;
 
 /** A client validates or writes the members of a wide object one by one, and each request needs the whole outline. */

@@ -2,7 +2,7 @@ import type { Outline } from '../document/outline.ts';
 import type { Shape } from '../document/shape.ts';
 import type { Validation } from './work.ts';
 
-/** One path in a document, as the evaluator sees it. Both `DocumentNode` and the nodes of `StoredDocument` are one. */
+/** One path in a document, as the evaluator sees it. `DocumentNode` and `StoredNode` implement it. */
 export interface ValueNode {
   readonly key: string;
   readonly shape: Shape;

@@ -7,7 +7,7 @@ import type { Context, Script } from 'node:vm';
 import { THRESHOLDS } from '../../src/tuning/thresholds.ts';
 import { CompiledParts } from './compiled-parts.ts';
 
-/** A `Work` whose steps say how much they have done, so the scheduler runs it like any other. */
+/** A coroutine that yields the units of work done in each step. The scheduler runs it like any other `Work`. */
 export type Validation<Result> = Generator<number, Result, void>;
 
 /** The units of work that one request may still use. */
@@ -34,9 +34,12 @@ const WORK_PER_TIMEOUT = 2_000;
 
 export class TooExpensiveError extends Error {}
 
-/** Counts the work since a validation last yielded. Each schema has one meter. */
+/**
+ * Counts the work since a validation last yielded. Each schema has one meter. Charged work counts against the budget of
+ * the request, and so can decide a verdict. Spent work only ends the time slice sooner.
+ */
 export class Meter {
-  /** The memory that this work leaves behind. */
+  /** The memory of what the schema has compiled. */
   readonly parts = new CompiledParts();
   #work = 0;
   #unchargedWork = 0;
@@ -59,14 +62,14 @@ export class Meter {
   }
 
   /**
-   * Counts work that brings the end of the step closer, but uses up no budget. That is the work of saving memory, such
-   * as parsing a value again, on which no verdict may depend.
+   * Counts work towards the time slice, but not the budget. Use it for work that depends on memory pressure, such as
+   * parsing an evicted value again, since that must not affect a verdict.
    */
   spend(work: number): void {
     this.#unchargedWork += work;
   }
 
-  /** Runs code whose work has been charged before. */
+  /** Runs code whose work was charged before, without charging it again. */
   repeat<Result>(run: () => Result): Result {
     const charged = this.#work;
     this.#work = 0;
