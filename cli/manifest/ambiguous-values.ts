@@ -1,4 +1,4 @@
-/* Stops `apply` at an unquoted value such as `no` or `0644`, unless the layer has that value already. */
+/* Stops `apply` at an ambiguous unquoted value such as `no` or `0644`, unless the layer already stores that value. */
 
 import { type Ambiguity, describeAmbiguity, storedJsonOf } from '../../config/document/unquoted.ts';
 import type { MemberChange } from '../../config/engine/environment.ts';
@@ -24,14 +24,16 @@ export function checkAmbiguousValues(file: LayerFile, problems: Problems, stored
     const { literal, path, place, text } = ambiguity;
     if (stored !== undefined && !isNew(ambiguity, changes.get(prefix + path))) continue;
     const advice = describeAmbiguity(ambiguity, isMasked(path, text));
-    // The items of a list have one path.
+    // All items of a list have the same key, so add the position.
     const subject = { prefix, path: [path, ...place].join('/') };
     if (!problems.concern(prefix + subject.path))
       problems.add(`${source.path}:${literal.line}`, `${prefix}${path} ${advice}`, subject);
   }
 }
 
-/** `apply` does not adapt a file to the store, so a stored string `"0644"` would become a number. */
+/**
+ * Whether the run would change this value. `apply` takes a file literally, so a stored `"0644"` would become a number.
+ */
 function isNew({ literal, place }: Ambiguity, change: MemberChange | undefined): boolean {
   if (change === undefined) return false;
   const text = change.before?.text ?? '';

@@ -1,4 +1,4 @@
-/* Converts the files of layers to keys, and stops wherever that would take a guess. It needs no cluster. */
+/* Converts the files of layers to keys, without a cluster. Anything ambiguous is reported as a problem. */
 
 import { isSecretKey, isToken } from '../../client/tooling/apply/tokens.ts';
 import { KEPT_VALUE } from '../../config/document/sensitive.ts';
@@ -64,7 +64,7 @@ export function locateKey({ prefix, source }: Pick<LayerFile, 'prefix' | 'source
   return locate(source, key.slice(prefix.length));
 }
 
-/** Adds the problem of a member. Layers that read the same line share it. */
+/** Adds a problem with a member. It is reported once, even if several layers read the same line. */
 export function reportAt(
   file: Pick<LayerFile, 'prefix' | 'source'>,
   key: string,
@@ -133,7 +133,7 @@ function hasDataAt({ texts }: SourceFile, path: string): boolean {
   return Boolean(texts.get(path)) || [...texts.keys()].some(other => other.startsWith(`${path}/`));
 }
 
-/** A base may have a blank or a default where a complete layer has a secret. That must not reach the layer's readers. */
+/** Reports a blank or plain value that a complete layer would inherit at a path that it encrypts. */
 function checkInheritedSecrets(file: LayerFile, bases: readonly LayerFile[], problems: Problems): void {
   if (file.isPartial || file.recipients.length === 0) return;
   const { prefix } = file;

@@ -45,7 +45,7 @@ export class Problems {
     this.#advice.add(advice);
   }
 
-  /** Whether a member, or an object or list around it, has a problem. Further checks of it would repeat that. */
+  /** Whether a member, or an object or list around it, already has a problem. Further checks then skip that member. */
   concern(key: string): boolean {
     return [key, ...parentsOf(key)].some(name => this.#keys.has(name));
   }

@@ -15,7 +15,10 @@ type Values = ReadonlyMap<string, string>;
 /** The names that lead to a member. A number is an index. */
 type Place = readonly (string | number)[];
 
-/** Checks each layer on its own, as the nodes will, and then merged over its bases. Members with another problem are skipped. */
+/**
+ * Checks each layer on its own, as the nodes will, and then merged over its bases. Members with another problem are
+ * skipped.
+ */
 export function checkSchemas(files: ReadonlyMap<string, LayerFile>, problems: Problems): void {
   const remedy = 'correct the file or the schema';
   for (const file of files.values()) {

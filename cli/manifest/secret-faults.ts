@@ -1,4 +1,6 @@
-/* What is wrong with the secrets in a layer's file. `apply` reports these faults, and `secrets encrypt --write` cures one kind. */
+/*
+ * A problem with a secret in a layer's file. `apply` reports all faults, and `secrets encrypt --write` fixes `plain`.
+ */
 import { isSecretKey, resolveTokens, type SecretFault } from '../../client/tooling/apply/tokens.ts';
 import { type ConfigNode, isBlank, Literal } from '../../config/document/tree.ts';
 import { isGarbled, isStandIn } from '../../config/engine/secrets.ts';
@@ -44,7 +46,7 @@ function kindOfPlain(node: ConfigNode | undefined): FileFault['code'] {
   return node instanceof Literal ? 'number' : 'composite';
 }
 
-/** Besides the references that every writer knows, these only stand for a secret. */
+/** Further spellings of a placeholder, besides the references that `isStandIn` knows. */
 const PLACEHOLDERS = [
   /^TOKEN$/, // in the manual's examples
   /^\*{3,}$/, // the mask of another tool
@@ -53,7 +55,7 @@ const PLACEHOLDERS = [
   /^(?:<%.*%>|%env\(.+\)%|@[\w.-]+@)$/, // Rails, Symfony and Maven
 ];
 
-/** A token of such a text would pass every check, and replace the real secret. */
+/** Such a text must not be encrypted: its token would pass every check, and replace the real secret. */
 export function isPlaceholder(text: string): boolean {
   return isStandIn(text) || isGarbled(text) || PLACEHOLDERS.some(pattern => pattern.test(text.trim()));
 }

@@ -18,7 +18,7 @@ import {
 } from '../formats/settings.ts';
 import { type Parent, Positions, SettingsError, type Span } from '../formats/tree.ts';
 
-/** For its position, its path and the checks of `apply`. Measured on lists of numbers and of empty objects. */
+/** The heap for a member's position, path and checks. Measured on lists of numbers and of empty objects. */
 const HEAP_BYTES_PER_MEMBER = 1_000;
 
 /** How a file is read. */
@@ -46,7 +46,7 @@ export interface SourceFile {
   readonly members: ReadonlyMap<string, SourceMember>;
   /** The text to store at each path. */
   readonly texts: ReadonlyMap<string, string>;
-  /** The values such as `no` or `0644`, which must not be stored unless they are already. */
+  /** The unquoted values such as `no` or `0644`. They are refused unless the store has them already. */
   readonly ambiguities: readonly Ambiguity[];
   readonly warnings: readonly string[];
 }
@@ -139,7 +139,7 @@ function countMembers(node: ConfigNode): number {
   return node.values().reduce((count: number, child) => count + 1 + countMembers(child), 0);
 }
 
-/** Another text for a file, in its encoding and with its byte-order mark. */
+/** Encodes a new text with the encoding and the byte-order mark of a file. */
 export function encodeLike({ encoding, bytes, text: oldText }: SourceFile, text: string): Buffer {
   const encode = (part: string): Buffer =>
     encoding === 'utf-16be'
@@ -148,7 +148,7 @@ export function encodeLike({ encoding, bytes, text: oldText }: SourceFile, text:
   return Buffer.concat([bytes.subarray(0, bytes.length - encode(oldText).length), encode(text)]);
 }
 
-/** Also those that the file's profiles do not choose. Their names are as written. */
+/** The members of every document, including those that the profiles do not select. Names are as written. */
 export async function membersOfAllDocuments({ path, text }: SourceFile): Promise<[string, SourceMember][]> {
   const positions = new Positions();
   const documents = await parseDocuments(text, formatOf(path) as SettingFormat, {

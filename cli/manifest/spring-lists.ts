@@ -1,4 +1,7 @@
-/* A layer replaces a list of its bases, where Spring would add up the imports and includes of their files. */
+/*
+ * Reports a layer that drops an import or an include of its bases. Spring adds those lists up, but a layer replaces
+ * them.
+ */
 import { describeDroppedItem, findDroppedItemIn } from '../../config/engine/properties.ts';
 import { layerOf, READERS, read } from '../../config/engine/read.ts';
 import type { Layer } from './manifest.ts';

@@ -1,4 +1,4 @@
-/* Explains what `apply` would undo: the changes made in the store, by another manifest, or from files that it has not seen. */
+/* Explains what `apply` would undo: changes made directly in the store, by another manifest, or from other commits. */
 import type { Change, Client } from '../../../client/client.ts';
 import { OUTSIDE_GIT } from '../../../client/tooling/apply/file-versions.ts';
 import type { NotSeen, ProvenanceConflict } from '../../../client/tooling/apply/layer-source.ts';
@@ -56,7 +56,7 @@ export async function reviewDrift(
     for (const conflict of conflicts) {
       const finding = `${layer.location}: ${layer.prefix} ${describeConflict(conflict)}`;
       const remedy = remedyFor(conflict);
-      // The branch of a pull request may lack a change that its merge will have.
+      // Only warn in a dry run: the branch of a pull request may lack a change that the merged result will have.
       if (flags['dry-run'] && conflict.code === 'not-seen') warn(`${finding}; ${remedy}`);
       else {
         printError(`apply: ${finding}`);
@@ -93,7 +93,7 @@ function describeCommit(commit: NotSeen['commit']): string {
 function remedyFor(conflict: ProvenanceConflict): string {
   if (conflict.code === 'other-name') return REMEDIES['other-name'];
   const { knowledge, commit, applied, isJudgedByCommit } = conflict;
-  // A pull does not help a checkout that may be the newest one.
+  // If the history is unknown, do not advise a pull: this checkout may already be the newest.
   if (knowledge.is === 'unknown')
     return knowledge.cause === 'outside-git' ? REMEDIES['outside-git'] : describeGap(knowledge);
   if (commit?.isOutside && commit.isDirty) return REMEDIES.uncommitted;
@@ -101,7 +101,7 @@ function remedyFor(conflict: ProvenanceConflict): string {
   return applied?.editId === undefined ? REMEDIES.unseen : REMEDIES.uncommitted;
 }
 
-/** With `advises`, the lines also say how a file can keep a change. */
+/** With `advises`, the lines also say how to copy each change into the file. */
 async function describeDrift(client: Client, plan: SelectedPlan, advises: boolean): Promise<string[]> {
   const { layer, drift, appliedRev } = plan;
   const { prefix, location } = layer;
@@ -138,15 +138,15 @@ function adviseOnKeeping(
     return [
       `${list} is a list, which hides that key from readers; change the item in the file, and add --overwrite`,
     ];
-  // A token claims to be for the layer's recipients, which an age file does not name.
+  // An age file does not name its recipients. Offer a token only if they must be those of the layer.
   const knowsRecipients =
     appliedRev > 0 &&
     recipients.length > 0 &&
     changes.settings.every(setting => setting.path !== 'recipients');
-  // Encrypting the same secret again would give another ciphertext, which `apply` could not recognise.
+  // Offer the stored ciphertext as the token. Encrypting the secret again would give a different ciphertext.
   const tokens = knowsRecipients ? tokensOfStored(key, before?.text ?? '', recipients) : [];
   const advice = tokens.map(token => `the token of the stored ${token.key} is ${token.text}`);
-  // The file's member has another key, so this one remains a difference even when their values are equal.
+  // The file stores this member under another key, so copying the value alone would not remove the difference.
   const nested = prefix + path.replaceAll('.', '/');
   if (before?.key === key && !values.has(key) && values.has(nested))
     advice.push(

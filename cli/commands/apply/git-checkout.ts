@@ -1,4 +1,4 @@
-/* Asks git about the working tree and the history of one repository. A failure of git is never taken for an answer. */
+/* Queries git about one repository. If git fails, the result is a `HistoryGap`, and never a negative answer. */
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { posix, relative, sep } from 'node:path';
@@ -50,7 +50,7 @@ export class GitCheckout implements Checkout, GitHistory {
   readonly gap: HistoryGap | undefined;
   readonly #root: string;
   readonly #workingTree: WorkingTree;
-  /** By arguments, since layers share their commits, their manifest and their schema. */
+  /** Cached by arguments, since layers share their commits, their manifest and their schema. */
   readonly #results = new Map<string, GitResult>();
   readonly #blobsByListing = new Map<string, Map<string, string>>();
 
@@ -63,7 +63,7 @@ export class GitCheckout implements Checkout, GitHistory {
     if (id === undefined) return undefined;
     const dated = runGit(root, ['rev-list', '--max-count=1', '--timestamp', id, '--']);
     if (isFailure(dated)) return dated;
-    // If this fails, nothing shows that the files are those of the commit.
+    // If `git status` fails, assume that the tree is dirty.
     const isDirty = runGit(root, ['status', '--porcelain', '--untracked-files=no']) !== '';
     const time = new Date(Number.parseInt(dated, 10) * 1000).toISOString();
     return new GitCheckout(root, { id, time, ...(isDirty && { isDirty }) }, isShallow === 'true');
@@ -128,8 +128,9 @@ export class GitCheckout implements Checkout, GitHistory {
   }
 
   /**
-   * When git stores a file, it may run a filter, or convert its line endings unless the index has CRLF. A diff follows
-   * those rules, while `hash-object` ignores the index. But a diff leaves out a file that git takes for unchanged.
+   * The blob id that the file would get in a commit, after filters and line-ending conversion. `diff-index` applies the
+   * same rules as a commit, whereas `hash-object` ignores a CRLF version in the index. `hash-object` is the fallback,
+   * since the diff omits a file that git considers unchanged.
    */
   #blobAfterCommit(path: string): GitResult {
     const patch = this.#query(['diff-index', '--patch', '--full-index', this.head.id, '--', path]);

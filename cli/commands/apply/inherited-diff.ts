@@ -1,4 +1,4 @@
-/* Prints what the readers of each layer get from a run, beyond what the layer's own lines show. */
+/* Prints how a run changes the inherited values of each environment, unless the layer's own diff shows that already. */
 
 import type { Environment } from '../../../client/tooling/apply/environments.ts';
 import type { LayerPlan } from '../../../client/tooling/apply/plan-layers.ts';
@@ -7,7 +7,7 @@ import type { Invocation } from '../../program/command-spec.ts';
 import { colourise, print, quoteIfNeeded } from '../../program/output.ts';
 import { describeChange, isChangeMasked, type MemberMasking } from '../../review/members.ts';
 
-/** The changes that the same environments share. */
+/** A group of changes that affect the same set of environments. */
 interface Section {
   readonly heirs: readonly Environment[];
   readonly changes: MemberChange[];
@@ -21,7 +21,7 @@ export async function printInheritedDiff(
 ): Promise<void> {
   for (const { heirs, changes } of sectionsOf(environments, plans)) {
     const layers = heirs.map(({ layer }) => layer.prefix);
-    // A base has the patterns of all layers over it, so the lowest heirs decide what is masked.
+    // A layer gets the secret patterns of all layers above it, so checking the lowest heirs is enough.
     const lowest = heirs.flatMap(heir =>
       heirs.some(other => isBaseOf(other, heir)) ? [] : heir.layer.prefix,
     );
@@ -41,7 +41,7 @@ function isBaseOf(base: Environment, heir: Environment): boolean {
 
 function sectionsOf(environments: readonly Environment[], plans: readonly LayerPlan[]): Section[] {
   const byChange = new Map<string, { change: MemberChange; heirs: Environment[] }>();
-  // Environments share the objects of most changes.
+  // Most change objects are shared between environments, so cache their ids.
   const ids = new Map<MemberChange, string>();
   for (const environment of environments)
     for (const change of inheritedChangesOf(environment, plans)) {
@@ -60,7 +60,7 @@ function idOf({ path, before, after }: MemberChange): string {
   return JSON.stringify([path, typedTextOf(before), typedTextOf(after)]);
 }
 
-/** A layer's own line shows a change if it has the value that readers get afterwards, or the JSON value around that. */
+/** The changes to an environment, except those that the diff of its own layer shows. */
 function inheritedChangesOf({ layer, changes }: Environment, plans: readonly LayerPlan[]): MemberChange[] {
   const ownChanges = plans.find(plan => plan.layer.prefix === layer.prefix)?.changes.members ?? [];
   const shown = new Map(ownChanges.map(({ path, after }) => [path, typedTextOf(after)]));

@@ -8,7 +8,7 @@ import { formatDifference } from '../../review/diff-output.ts';
 import { describeChange, differenceOf, isChangeMasked, type MemberMasking } from '../../review/members.ts';
 import { hasFile, type SelectedPlan } from './selection.ts';
 
-/** False if at most the record of the layer changes. */
+/** False if nothing changes, or only the record of the layer. */
 export function changesLayer({ layer, writes, changes }: LayerPlan): boolean {
   return layer.removal !== undefined || writes.length + countOf(changes) > 0;
 }

@@ -1,4 +1,6 @@
-/* Finds the tokens that are valid, but that the nodes would not protect, or that a layer's readers could not decrypt. */
+/*
+ * Finds the tokens that are valid, but that the nodes would not protect, or that a layer's readers could not decrypt.
+ */
 import { isToken } from '../../../client/tooling/apply/tokens.ts';
 import { isArmoured, markedLeavesOf, mayHoldCiphertext } from '../../../config/engine/secrets.ts';
 import { basesOf, hasNull, type LayerFile, overrides, reportAt } from '../../manifest/layer-files.ts';
@@ -33,7 +35,7 @@ function checkUnmatchedTokens(file: LayerFile, problems: Problems): void {
   }
 }
 
-/** A list is one key, and a pattern that starts with the path of a key encrypts all of its value. */
+/** The pattern to suggest. For a list member it starts with `*`, or it would encrypt the list as a whole. */
 function patternFor(path: string, isInsideValue: boolean): string {
   return isInsideValue ? `*${path.replace(/\/\d+(?=\/|$)/g, '/*')}` : path;
 }

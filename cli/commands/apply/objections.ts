@@ -1,13 +1,15 @@
-/* The reasons to stop a run that a flag can override. One refusal names them all, so that one more run is enough. */
+/*
+ * A reason to stop a run, which a flag can override. All objections are reported together, so one more run is enough.
+ */
 import { printError } from '../../program/output.ts';
 import type { ApplyInvocation } from './flags.ts';
 
 export interface Objection {
   /** `ignore-history` is for files that are or may be outdated, and `overwrite` for what is in the store. */
   readonly override: 'overwrite' | 'ignore-history';
-  /** The way on without that flag. */
+  /** How to resolve it without that flag. */
   readonly remedy: string;
-  /** Whether it is about a change, already printed, that the run would undo. */
+  /** Whether the run would undo a change, which has been printed already. */
   readonly undoes: boolean;
 }
 

@@ -45,7 +45,7 @@ export async function readMixedEnvironments({
   return environments.flat();
 }
 
-/** The manifest has the schemas of its own layers, and `checkUnselectedLayers` goes by those. */
+/** Checks the schemas of layers outside the manifest. `checkUnselectedLayers` covers the layers of the manifest. */
 export function checkForeignSchemas(
   { layers, policies }: Run<Layer>,
   environments: readonly ChangedEnvironment[],
@@ -64,7 +64,7 @@ export function checkForeignSchemas(
   }
 }
 
-/** The chains of bases that the run would break. If it may go on all the same, they are only warned of. */
+/** Objects if the run would break a chain of bases. With --dry-run or --overwrite, it only warns. */
 export function reviewChains(
   { flags }: ApplyInvocation,
   environments: readonly ChangedEnvironment[],

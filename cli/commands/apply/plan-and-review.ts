@@ -77,7 +77,7 @@ export async function planAndReview(
     readMixedEnvironments(run),
     checkUnselectedLayers(run, filePlans, problems),
   ]);
-  // A run that writes to another manifest's layer by mistake must hear that, and not what it would break there.
+  // If the layer belongs to another manifest, report that conflict rather than the schema errors that follow from it.
   const isForeign = plans.some(({ conflicts }) => conflicts?.some(({ code }) => code === 'other-name'));
   if (!isForeign || invocation.flags.overwrite) checkForeignSchemas(run, mixed, problems);
   problems.stopIfAny();
@@ -101,7 +101,7 @@ export async function planAndReview(
   return settleObjections(invocation, objections) ? plans : undefined;
 }
 
-/** Goes by the patterns and the bases of both the manifest and the store. */
+/** Masks a member if the manifest or the store marks it as secret, in any layer of its chain. */
 function maskingOf(
   { layers, plans, policies }: Run<Layer>,
   environments: readonly Environment[],

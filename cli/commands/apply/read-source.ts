@@ -11,7 +11,7 @@ import { blobIdOf, describeGap, GitCheckout, isFailure, pathInRepository, runGit
 import type { SelectedLayer } from './selection.ts';
 
 export interface GitSource extends RunSource {
-  /** Says which history is missing, and how to get it. */
+  /** A message that says which git history is missing, and how to get it. */
   readonly missingHistory: string | undefined;
 }
 
@@ -41,7 +41,7 @@ export function readRunSource(
 class SourceReader {
   /** Undefined unless git tracks the manifest in a repository with a commit. */
   readonly checkout: GitCheckout | undefined;
-  /** Why git could not tell whether it does. */
+  /** Set if git failed, so that it is unknown whether the manifest is tracked. */
   readonly failure: HistoryGap | undefined;
   readonly #manifestPath: string;
   readonly #checkoutsByRoot = new Map<string, GitCheckout | HistoryGap | undefined>();

@@ -1,4 +1,4 @@
-/* The reasons to stop that the files alone do not show. */
+/* The checks of `apply` that need the cluster. */
 import type { Client } from '../../../client/client.ts';
 import {
   fitInOneRevision,
@@ -33,7 +33,7 @@ export function checkSize(client: Client, plans: readonly SelectedPlan[], proble
   for (const { layer, writes, recordWrite } of plans.filter(({ recordWrite }) => recordWrite !== undefined))
     problems.add(
       'file' in layer ? layer.file : layer.prefix,
-      // Every step would write the whole record.
+      // Smaller steps cannot help if the record is too large, since each step writes the whole record.
       isLargeValue(recordWrite?.after?.value ?? '')
         ? `${layer.prefix} has too many members: at about 30 bytes each, its record exceeds the limit of about 1 MB for one revision; split the file into layers`
         : `with ${formatCount(writes.length, 'changed key')} here, the change exceeds the limit of about 1 MB for one revision; apply one PREFIX at a time, or change the file in several steps`,
@@ -67,7 +67,7 @@ export async function checkOtherPolicies(
         locateIn(layer, key),
         `the policy of another prefix encrypts ${key}; add it to "encrypt", and replace it with a token`,
       );
-    // The next check may send values to a node.
+    // Stop now, because the next check would send plain secrets to a node.
     problems.stopIfAny();
     const planned = writes.map(({ key, after }) => ({ key, value: after?.value ?? null }));
     for (const violation of await findViolations(client, others, planned))
@@ -79,7 +79,7 @@ export async function checkOtherPolicies(
   }
 }
 
-/** If only some layers are applied, readers merge them with what the others have in the store, and not in their files. */
+/** Checks the schemas of a partial run. Readers will merge the applied layers with the stored state of the others. */
 export async function checkUnselectedLayers(
   { layers, stored }: Run<Layer>,
   plans: Plans,
@@ -95,7 +95,7 @@ export async function checkUnselectedLayers(
     const [stack, isSelected] = [stacks[index], wanted.has(layer.prefix)];
     if (stack === undefined || (!isSelected && stack.at(-1)?.texts.size === 0)) continue;
     const storedAt = (prefix: string): Texts | undefined => stack.find(one => one.prefix === prefix)?.texts;
-    // An unselected layer may lag behind its file's schema, as long as this run makes that no worse.
+    // An unselected layer may already violate the schema in the manifest. Only new violations stop the run.
     const known = isSelected ? [] : mergedViolationsOf(layer, storedAt).map(describeViolation);
     const violations = mergedViolationsOf(layer, prefix => wanted.get(prefix) ?? storedAt(prefix));
     for (const text of violations.map(describeViolation))

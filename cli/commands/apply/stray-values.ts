@@ -1,6 +1,6 @@
 /*
- * A run of some layers merges their files with what the other layers have in the store. If one commit changes several of
- * them, that can give readers a stray value: one that is neither the old one, nor that of the files.
+ * A run of only some layers combines their files with the stored state of the other layers. If one commit changes
+ * several layers, readers can get a stray value: one that is neither the old value nor the one that the files give.
  */
 import { existsSync, statSync } from 'node:fs';
 import type { Environment, Run } from '../../../client/tooling/apply/environments.ts';
@@ -16,7 +16,7 @@ import { warn } from '../../manifest/problems.ts';
 import type { ApplyInvocation } from './flags.ts';
 import type { Objection } from './objections.ts';
 
-/** Objects to the stray values of a run, or warns of them. `files` has those that are already read. */
+/** Objects to the stray values of a run, or only warns with --dry-run or --overwrite. `files` were read already. */
 export async function reviewStrayValues(
   { flags }: ApplyInvocation,
   run: Run<Layer>,
@@ -34,7 +34,7 @@ export async function reviewStrayValues(
     const texts = await reader.readAll(stack);
     if (texts === undefined) continue;
     const wanted = merge(texts);
-    // Types are left out, since that of a key from `set` is a guess.
+    // Compare only the texts, since the type of a key from `set` is a guess.
     const paths = changes.flatMap(({ path, after }) => (after?.text === wanted.get(path)?.text ? [] : path));
     if (paths.length === 0) continue;
     places.push(`${formatTruncatedList(paths)} in ${layer.prefix}`);
@@ -50,7 +50,7 @@ export async function reviewStrayValues(
   return [{ override: 'overwrite', remedy: finding, undoes: false }];
 }
 
-/** The layers whose files differ from the store in their base, or at, above or below these paths. Failing that, all. */
+/** The unselected layers to apply too: those whose files differ from the store near these paths, or else all. */
 async function findLagging(
   { stored, parseJson }: Run,
   layers: readonly Layer[],
@@ -77,7 +77,7 @@ async function findLagging(
   return lagging.length > 0 ? lagging : layers;
 }
 
-/** The run does not need the files of the layers above it. They may be missing, since another job generates them. */
+/** Reads the files of unselected layers. Such a file may be missing, for example if another job generates it. */
 class FileReader {
   readonly #values: Map<string, Texts | undefined>;
 

@@ -1,6 +1,6 @@
 /*
- * Decides whether a version of a file is a working tree's own, although its history lacks it: the version was there, and
- * the reflog shows only commits since. That covers a further edit, and `commit --amend`.
+ * Decides whether an applied version of a file came from this working tree, although no commit in its history has that
+ * version. It did if the reflog shows only commits since then, as after a further edit or `commit --amend`.
  */
 import { hash } from 'node:crypto';
 import { statSync } from 'node:fs';
@@ -43,7 +43,7 @@ export class WorkingTree {
     this.#repository = repository;
   }
 
-  /** An id that only this working tree gives to a text. The inode tells apart those with one path on two machines. */
+  /** A hash of a text that is unique to this working tree. The inode distinguishes equal paths on two machines. */
   localIdOf(text: string): string {
     const { root } = this.#repository;
     const identity = JSON.stringify([root, statSync(root).ino, text]);
@@ -57,9 +57,9 @@ export class WorkingTree {
 
   lookUp(file: TrackedFile, version: OwnVersion): HistoryAnswer {
     const { commit, editId, reflogId } = version;
-    // The file is back at the base of the edit, so the edit was put aside.
+    // The file is back at the version from before the applied edit, so that edit was stashed or discarded.
     if (editId === this.localIdOf(file.blob)) return UNSEEN;
-    // Without a reflog, only an edit that is still uncommitted can be told.
+    // Without a reflog, an applied edit can be recognised only while it is still uncommitted.
     if (editId !== undefined && reflogId === undefined)
       return editId === file.editId ? this.#unlessStashed(file.path, version.blob, Infinity) : UNSEEN;
     const reflog = this.#readReflog();
@@ -73,7 +73,9 @@ export class WorkingTree {
     return editId === undefined ? SEEN : this.#unlessStashed(file.path, version.blob, start.seconds);
   }
 
-  /** The reflog of `HEAD`, which belongs to the working tree, newest first. Empty if git does not keep it up to date. */
+  /**
+   * The reflog of `HEAD`, which belongs to the working tree, newest first. Empty if git does not keep it up to date.
+   */
   #readReflog(): ReflogEntry[] | HistoryGap {
     this.#reflog ??= this.#parseReflog(
       this.#repository.query(['log', ...REFLOG_FLAGS, '--no-show-signature', 'HEAD', '--']),
@@ -93,8 +95,8 @@ export class WorkingTree {
   }
 
   /**
-   * A stash of single files leaves no entry in the reflog of `HEAD`. So look for one that has the blob, or has taken
-   * any edit of the file after `sinceSeconds`.
+   * A stash of single files leaves no entry in the reflog of `HEAD`. So the edit counts as unseen if a stash contains
+   * its blob, or if a stash after `sinceSeconds` changed the file.
    */
   #unlessStashed(path: string, blob: string, sinceSeconds: number): HistoryAnswer {
     const { query, blobAt } = this.#repository;
@@ -110,7 +112,9 @@ export class WorkingTree {
   }
 }
 
-/** Whether only commits follow the last of these entries. A checkout that stays at its commit only names a branch. */
+/**
+ * Whether every entry after the oldest is a commit. A checkout of the same commit only switches branches, and passes.
+ */
 function hasOnlyCommits(entries: readonly ReflogEntry[]): boolean {
   return entries
     .slice(0, -1)

@@ -1,6 +1,6 @@
 /*
- * `poolName` and `pool-name` are one setting for Spring, but two variables, of which it prefers POOLNAME. So a later
- * layer overrides the variables of all spellings.
+ * Spring treats `poolName` and `pool-name` as one setting, but they give two variables, and Spring prefers POOLNAME. A
+ * later layer must therefore override the variables of all spellings.
  */
 import type { LayerValue } from '../../../config/engine/read.ts';
 
@@ -12,7 +12,7 @@ export function wordsOf(path: string): string {
   return path.replace(CAMEL_CASE_WORD, '_').replaceAll('-', '_').replaceAll('.', '/').toLowerCase();
 }
 
-/** Each value that a later layer spells differently, with the last such value. `values` are lowest layer first. */
+/** Pairs each value with the last value that has the same words. `values` are in layer order, lowest first. */
 export function findRespelled(
   values: Iterable<LayerValue>,
   pathOf: (value: LayerValue) => string,
@@ -21,11 +21,11 @@ export function findRespelled(
   const groups = new Map<string, LayerValue[]>();
   for (const value of values) {
     const words = wordsOf(pathOf(value));
-    // A name of single words has one variable in any spelling.
+    // A path without a word break gives the same variable in any spelling.
     if (!words.includes('_')) continue;
     groups.getOrInsert(words, []).push(value);
   }
-  // A layer that has two spellings means two settings.
+  // If one layer has both spellings, they are meant as two settings.
   const isSecondSetting = (value: LayerValue, previous: LayerValue | undefined): boolean =>
     previous?.layerIndex === value.layerIndex && nameOf(previous) !== nameOf(value);
   return [...groups.values()]

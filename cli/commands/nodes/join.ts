@@ -71,7 +71,7 @@ export async function joinCluster(options: JoinOptions): Promise<void> {
     try {
       while (!(await procedure.advance()));
     } catch (error) {
-      // A seed that replies may still be of no use. It may be cut off from its leader, or be waiting to join through this node.
+      // A seed may reply but be cut off from its leader, or be waiting to join through this node.
       switchSeed();
       throw error;
     }
@@ -334,8 +334,8 @@ async function assertNotWipedMember(responder: StatusReply, options: JoinOptions
 
 /**
  * Throws if the member still answers at its former address, so that this node runs on a copy of its data directory.
- * That is permanent: a copy that kept trying would disturb the member's connections, and replace it at its next restart.
- * A node with an empty directory needs no check, since the leader rejects it.
+ * That is permanent: a copy that kept trying would disturb the member's connections, and replace it at its next
+ * restart. A node with an empty directory needs no check, since the leader rejects it.
  */
 async function assertVacated(formerAddress: string, options: JoinOptions): Promise<void> {
   const { self, cluster, incarnation } = options;

@@ -36,7 +36,7 @@ interface DocumentOptions extends RendererOptions {
   readonly format: Format;
 }
 
-/** A reading takes far more memory than this, so it is dropped before `print` is called. */
+/** Holds no `Reading`, which is far larger, so that the reading can be freed before `print` runs. */
 interface PreparedFile {
   readonly secrets: readonly Secret[];
   readonly findings: readonly Finding[];
@@ -68,7 +68,7 @@ export class DocumentRenderer implements Renderer {
         .map(({ prefix, entries }) => ({ prefix, entries: new Map(entries) }));
     });
     const { decryptedKeys } = this.#view;
-    // The application has the base of an overlay from elsewhere, so an empty overlay only ends its overrides.
+    // With `only:`, the application gets the base from elsewhere, so an empty layer is valid: it has no overrides.
     const isOverlay = layers.slice(0, 1).some(hasBase);
     if (layers.every(isEmpty) && !isOverlay)
       throw new EmptyLayersError(
@@ -83,7 +83,8 @@ export class DocumentRenderer implements Renderer {
     const shaped = layers.map((layer, index) => ({
       ...layer,
       shape: shapes[index],
-      // A pattern such as `db/*` covers a port too, so a sensitive key must be named by its pattern, or like a password.
+      // Being sensitive is not enough, since `db/*` covers a port too. The key must be decrypted, be named by its
+      // pattern, or look like a password.
       isSecret: (key: string, text: string) =>
         decrypted.has(key) ||
         layers.some(({ prefix }) =>
@@ -93,7 +94,7 @@ export class DocumentRenderer implements Renderer {
           isSensitiveInAnyLayer(layers, notes, key.slice(layer.prefix.length), text)),
     }));
     const { secrets, print, ...file } = prepareFile(shaped, notes, this.#options);
-    // The view has chosen its secrets without the schemas, whose names can bring another one into the document.
+    // The view selected the secrets to decrypt without the schemas, which can bring further ones into the document.
     await this.#view.checkReadable(secrets);
     return {
       ...file,
@@ -120,7 +121,7 @@ export class DocumentRenderer implements Renderer {
   }
 }
 
-/** `apply` leaves an outline without members in an empty layer, and the key that names its base. */
+/** Whether a layer has no values. `apply` still stores an empty outline and a base key in such a layer. */
 function isEmpty({ prefix, entries }: Layer): boolean {
   const [first, second] = [...entries.values()].filter(({ key }) => key !== baseKeyOf(prefix));
   return (
@@ -128,7 +129,7 @@ function isEmpty({ prefix, entries }: Layer): boolean {
   );
 }
 
-/** The schemas are not loaded yet. They rarely decide which key overrides another. */
+/** Finds the secrets that the output needs. It runs before the schemas are loaded, which rarely affect the result. */
 export function secretFinderOf(format: Format): SecretFinder {
   return layers => {
     const { reading } = readAs(format, layers);
@@ -145,7 +146,7 @@ export function readerOf(format: Format): DocumentReader {
   };
 }
 
-/** Properties have no types, and their own rule for lists. */
+/** Properties have no types, and `readProperties` replaces their lists itself. */
 function readAs(format: Format, layers: readonly Layer[]): { reading: Reading; findings: Finding[] } {
   if (format === 'properties') {
     const untyped = layers.map(({ isSecret, ...layer }) => layer);
@@ -164,7 +165,7 @@ function prepareFile(
   const { reading, findings: listFindings } = readAs(format, layers);
   const lost = format === 'properties' ? undefined : reading.findLostKey();
   const members = allMembers(reading.document());
-  // YAML has `!!binary`.
+  // YAML can represent binary values with `!!binary`, so it needs no warning.
   const binaryValues = isQuiet || format === 'yaml' ? [] : findBinaryValues(members);
   const sensitiveKey = findSensitiveKey(members, layers, notes);
   if (format === 'properties') {
@@ -227,7 +228,7 @@ function holdsBinaryValue(node: ConfigNode | undefined): boolean {
   return (node instanceof Map || Array.isArray(node)) && [...node.values()].some(holdsBinaryValue);
 }
 
-/** The key of a value such as `3.10` or `4512e34` that has no type. */
+/** The key of an untyped value such as `3.10` or `4512e34`, whose text would change if it is parsed as a number. */
 function guessedKeyOf({ value, source }: Member): string | undefined {
   if (!(value instanceof Literal) || source?.text?.trim() !== value.text) return undefined;
   const isGuess = !source.node.isTyped && source.node.shape.types === undefined;

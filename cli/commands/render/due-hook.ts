@@ -11,16 +11,19 @@ const MAX_PAUSE_MS = 60_000;
 const RESTART_DELAY_MS = 5_000;
 
 /**
- * The `--then` of `render`, which stays due after a failure. At the next start the output is current, so only a note
- * with that file can tell that its reader has not loaded it.
+ * Runs the `--then` hook of `render`, and retries it after a failure. A hook that has failed is *due*. A note on the
+ * output file records that across restarts, since the next process finds the file unchanged and would not run the hook.
  *
- * A hook may itself restart `render`, and must not do so for ever. So the note is removed before the hook runs at the
- * start, and a hook that fails while `render` is stopping leaves none. Nor does one that a stop signal has ended: a
- * supervisor signals both processes, and `render` may learn of the hook's exit first. A hook that only asks for
- * the restart, as with `systemctl --no-block`, can fail before any signal. Its note is removed at the second such stop.
+ * A hook may restart `render` itself, so the note must not cause a restart loop:
  *
- * Without `--watch`, a stop usually cancels a job, so a hook that it has ended stays due. If a stop also ends the run at
- * the next start, that leaves no note, so there is still no loop.
+ * - At startup, the note is removed before the hook runs.
+ * - A hook leaves no note if it fails while `render` is stopping, or if a stop signal ended it. A supervisor signals
+ *   both processes, and `render` may see the hook's exit before its own signal.
+ * - A hook that only requests the restart, as with `systemctl --no-block`, can fail before any signal arrives. Its note
+ *   is removed if `render` is stopped again soon after running it at startup.
+ *
+ * Without `--watch`, a stop usually means a cancelled job, so an interrupted hook stays due. There is still no loop,
+ * because an interrupted run at startup leaves no note.
  */
 export class DueHook {
   readonly #name: string;
@@ -31,7 +34,7 @@ export class DueHook {
   #status = 0;
   /** Whether this process has noted a failure, or has tried to. */
   #isNoted = false;
-  /** When the run that an earlier process had left due has ended. */
+  /** When the hook finished its run at startup, if an earlier process had left it due. */
   #resumedAt = Number.NEGATIVE_INFINITY;
 
   /** `runCommand` resolves with the exit status. */
@@ -80,7 +83,7 @@ export class DueHook {
   }
 
   async #run(stopSignal: AbortSignal, outlastsStop: boolean): Promise<void> {
-    // New content has replaced the note.
+    // Writing new content has removed the note, so set it again.
     if (this.#isNoted) this.#setNote(true);
     this.#status = await this.#runCommand();
     this.#backoff.record({ hasFailed: this.isDue });

@@ -1,6 +1,6 @@
 /*
- * Every value in the store is a text, but Liquid takes any text for true, and never finds one equal to a number. Here a
- * text counts by its value wherever a template tests it. Everywhere else it stays a text.
+ * All stored values are strings, but Liquid treats any string as true, and never as equal to a number. This file
+ * converts strings such as "false" and "80" wherever a template tests them. Everywhere else they stay strings.
  */
 import {
   CaseTag,
@@ -58,7 +58,7 @@ export function isNumeric(value: unknown): boolean {
     : typeof value === 'number' || typeof value === 'bigint';
 }
 
-/** Two numeric operands as numbers. Integers keep all their digits, unless the other has been rounded already. */
+/** Converts two numeric operands. Integers are compared as BigInt, unless one operand is a float already. */
 function asNumbers(operands: Operands): Operands {
   if (!operands.every(isNumeric)) return operands;
   const areExact = operands.every(operand => typeof operand !== 'number' && INTEGER.test(String(operand)));
@@ -90,8 +90,8 @@ function binary(operator: string, convert: (operands: Operands) => Operands) {
 }
 
 /**
- * The result of an order between a number and a text such as `256m`. Liquid evaluates both sides of `and` and `or`, so
- * it is an error only once something uses it.
+ * The result of comparing a number with a string such as `256m`. Liquid does not short-circuit `and` and `or`, so the
+ * error is deferred until the result is used.
  */
 class Unordered extends Drop {
   override valueOf(): never {
@@ -105,7 +105,7 @@ class Unordered extends Drop {
   }
 }
 
-/** A blank is no such text, since it stands for a missing value. */
+/** A non-numeric string. A blank does not count, since it stands for a missing value. */
 function isWord(value: unknown): boolean {
   return typeof value === 'string' && value.trim() !== '' && !isNumeric(value);
 }
@@ -118,7 +118,7 @@ function ordering(operator: string) {
       : compare(left, right, context);
 }
 
-/** An operand with the value `decisive` is the result, whatever the other is. */
+/** `and` or `or`. An operand that equals `decisive` determines the result, even if the other is `Unordered`. */
 function logical(decisive: boolean) {
   return (left: unknown, right: unknown): boolean | Unordered => {
     const decides = (operand: unknown) => !(operand instanceof Unordered) && isTrue(operand) === decisive;

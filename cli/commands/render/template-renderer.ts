@@ -75,7 +75,7 @@ interface TemplateOptions extends RendererOptions {
   /** Whether binary values are written as bytes instead of data URLs. */
   readonly decodesBinary: boolean;
   readonly services: ServiceLists;
-  /** Whether it matters to the output which keys are sensitive, now or after a start from the cache file. */
+  /** Whether the output depends on which keys are sensitive, now or after a later start from the cache file. */
   needsPolicies(): boolean;
 }
 
@@ -92,7 +92,7 @@ export class TemplateRenderer implements Renderer {
   #targets: WatchTarget[] = [];
   #binaryValues = new Set<string>();
   #entries = new Set<Entry>();
-  /** The keys and prefixes whose policies matter. Of the layers of an environment, it uses only a part. */
+  /** The keys and prefixes whose policies must be read. This covers only the used parts of each layer. */
   #names = new Set<string>();
   /** For each entry of an environment, its path in all layers. An override is as sensitive as what it overrides. */
   #namesOfEntries = new Map<Entry, readonly string[]>();
@@ -125,7 +125,9 @@ export class TemplateRenderer implements Renderer {
     return [...this.#files];
   }
 
-  /** Renders the template from the keys of one revision. After a success, the view has only the keys that it has read. */
+  /**
+   * Renders the template from the keys of one revision. After a success, the view has only the keys that it has read.
+   */
   async render(): Promise<Rendering> {
     const template = this.#parse();
     const { result, saveCache } = await this.#view.load(entriesOf => {
@@ -137,7 +139,7 @@ export class TemplateRenderer implements Renderer {
     if (result.isComplete || !this.hasTargets) this.#keptTargets = this.#targets;
     const { services } = this.#options;
     services.warnOfChanges(this.#instances);
-    // The view leaves a secret of a whole layer as it is if the identity cannot read it.
+    // When the view loads a whole layer, it skips secrets that it cannot decrypt. Fail if the template used one.
     await this.#view.checkReadable(this.#secrets);
     if ('error' in result) throw result.error;
     const { text } = result;
@@ -166,7 +168,7 @@ export class TemplateRenderer implements Renderer {
     return { ...rendering, content: text };
   }
 
-  /** A template can do without the policies: any value then counts as sensitive. */
+  /** If the policies cannot be read, rendering goes on, and every value counts as sensitive. */
   async #readPolicies(): Promise<PolicyNotes> {
     const { policies, needsPolicies } = this.#options;
     const prefixes = [...this.#names];
@@ -242,14 +244,14 @@ export class TemplateRenderer implements Renderer {
     this.#secrets.push(...secretsInValue(key, value));
   }
 
-  /** Undefined if the stored entries are the answer. */
+  /** Undefined if the target inherits nothing, so that its stored entries can be used directly. */
   #environmentAround(target: WatchTarget, isAlone: boolean): KeyEnvironment | undefined {
     const environment = isAlone ? undefined : this.#view.environmentAround(target, this.#entriesOf);
     for (const name of environment?.namesOf(nameOfTarget(target)) ?? []) this.#names.add(name);
     return environment;
   }
 
-  /** The value that a key has from `source`. */
+  /** Returns the value of `source`, and records that the template has read it as `key`. */
   #take(environment: KeyEnvironment, key: string, source: Entry): string {
     this.#use(source);
     this.#namesOfEntries.set(source, [source.key, ...environment.namesOf(key)]);

@@ -1,5 +1,3 @@
-/* `raftline secrets decrypt`. */
-
 import { hasCode } from '../../../client/errors.ts';
 import { decryptToken, tokenPartsOf } from '../../../client/tooling/apply/tokens.ts';
 import { assertPrivateOutput } from '../../files/readable-file.ts';
@@ -40,7 +38,7 @@ export async function decryptSecret(invocation: SecretsInvocation): Promise<numb
     throw new UsageError(`${location}: ${describeFault(layer, { key, code: 'damaged' })}`);
   assertPrivateOutput([key]);
   if (invocation.flags.json) await print(JSON.stringify({ secret }));
-  // Only a single line gets a newline, which `secrets encrypt` would drop again.
+  // Add a newline only to a single-line secret, since `secrets encrypt` strips it again only there.
   else await write(/[\r\n]/.test(secret) ? secret : `${secret}\n`);
   return 0;
 }

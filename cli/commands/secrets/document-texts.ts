@@ -14,12 +14,12 @@ export class DocumentTexts {
   /** The first line of each document. */
   readonly #starts: readonly number[];
   readonly #texts: readonly string[];
-  /** For each document, what becomes of each of its tokens. */
+  /** For each document, maps each token to its replacement. */
   readonly #tokens: readonly Map<string, string>[];
 
   static async of(source: SourceFile): Promise<DocumentTexts> {
     const { path, text, profiles } = source;
-    // Only a file with profiles can have several documents. Asking for some by number keeps them apart.
+    // Only a file with profiles can have several documents. The option `documents` stops the parser from merging them.
     const documents =
       profiles === undefined
         ? []

@@ -1,4 +1,7 @@
-/* `raftline secrets encrypt --write` without a KEY. Its user may have no key to read a token back, so it guesses nothing. */
+/*
+ * `raftline secrets encrypt --write` without a KEY. The user may be unable to decrypt the result, so anything ambiguous
+ * is refused.
+ */
 import { realpathSync } from 'node:fs';
 import { isSecretKey, isToken } from '../../../client/tooling/apply/tokens.ts';
 import { Literal } from '../../../config/document/tree.ts';
@@ -36,7 +39,7 @@ import {
 import { writeFiles } from './write-files.ts';
 
 const COMMAND = 'secrets encrypt';
-/** These may be real secrets. If they were skipped, the user would take the files for safe to commit. */
+/** These faults may be real secrets. Skipping them would leave the user believing that the files are safe to commit. */
 const REFUSED_FAULTS: readonly FileFault['code'][] = ['plain', 'number', 'switch', 'composite'];
 
 /** A layer, and what it reads in its file. Several layers may have the same file. */
@@ -51,7 +54,7 @@ interface Secret extends Replacement {
 
 interface Report {
   readonly problems: Problems;
-  /** What stays plain, by its line and path. */
+  /** Warnings about values that stay plain, keyed by line and path. */
   readonly warnings: Map<string, string>;
 }
 
@@ -77,7 +80,7 @@ export async function encryptFiles(invocation: SecretsInvocation): Promise<numbe
     await printConfirmation(invocation, `${file}: ${formatCount(count, 'secret')} encrypted`);
   }
   for (const warning of report.warnings.values()) printError(`${COMMAND}: warning: ${warning}`);
-  // A script whose variable for KEY is unset must not succeed.
+  // Fail, so that a script does not succeed if its variable for KEY is unset.
   if (changed.length === 0)
     return reportNoResult(
       invocation,
@@ -127,7 +130,7 @@ async function encryptSecrets(readers: readonly Reader[], { problems, warnings }
   return [...byOffset.values()];
 }
 
-/** Reads the new file as each of its layers will. */
+/** Parses the rewritten file as each of its layers would, and checks that every token is where it belongs. */
 async function checkResult(
   readers: readonly Reader[],
   secrets: readonly Secret[],
@@ -156,7 +159,9 @@ function acceptsTokenOf(owner: Layer, other: Layer, path: string): boolean {
   return areSameRecipients(owner.recipients, other.recipients) && isSecretKey(other, other.prefix + path);
 }
 
-/** A file with profiles may have a document without a layer, or a default that all its layers override. */
+/**
+ * Warns of plain secrets that no layer reads: in a profile without a layer, or in a default that all layers override.
+ */
 async function noteUnreadSecrets(readers: readonly Reader[], { warnings }: Report): Promise<void> {
   const source = readers.find(({ profiles }) => profiles !== undefined)?.source;
   if (source === undefined) return;

@@ -1,4 +1,3 @@
-/* `raftline secrets encrypt KEY`. */
 import { existsSync, realpathSync } from 'node:fs';
 import { judge } from '../../../client/config/review.ts';
 import { ClientError } from '../../../client/errors.ts';
@@ -50,7 +49,10 @@ export async function encryptSecret(invocation: SecretsInvocation, context: Comm
   return 0;
 }
 
-/** Only the flag asks for this. RAFTLINE_IDENTITY may be set for other commands, and the secret may be an age file. */
+/**
+ * Decrypts an age file on input, but only with the flag --identity. RAFTLINE_IDENTITY may be set for other commands,
+ * and the secret itself may be an age file.
+ */
 async function decryptInput(
   invocation: SecretsInvocation,
   key: string,
@@ -79,7 +81,9 @@ async function tokenFor(
   return encryptFor(secret, key, layer, place);
 }
 
-/** Undefined if the age file is itself the secret. Readers can always decrypt it then. */
+/**
+ * The token for an age file that the store holds. Undefined if there is none, so that the file is itself the secret.
+ */
 async function findStoredToken(
   context: CommandContext,
   layer: Layer,
@@ -131,7 +135,7 @@ async function writeToken(
   await printConfirmation(invocation, `${location}: ${quoteIfNeeded(key)} has a new token`);
 }
 
-/** The layers that read the same file with other profiles. One that lies over this layer is meant to get its values. */
+/** The other layers that read the same file with different profiles, except those that inherit from this layer. */
 function otherProfilesOf(layer: Layer, layers: readonly Layer[]): Layer[] {
   return layers.filter(
     other =>

@@ -15,7 +15,7 @@ const COMMAND = 'secrets encrypt';
 /** The names and indexes that lead to a key. */
 export type Place = readonly (string | number)[];
 
-/** No later command has the plain text, so none can check it against the schema. */
+/** Checks a secret against the schema. This is the only chance, since later commands see only ciphertext. */
 export function findViolation(secret: string, key: string, layer: Layer, place: Place): string | undefined {
   const broken = ruleBrokenBy(secret, layer, place);
   return broken && describeViolation({ ...broken, key });
@@ -34,7 +34,7 @@ export function isInsideList(place: Place): boolean {
   return place.some(name => typeof name === 'number');
 }
 
-/** Where the file does not have its parent yet, a number is taken for an index. */
+/** Splits a key into names and list indexes. A number counts as an index, unless the file has an object there. */
 export function placeOf(key: string, { prefix, file }: Layer, root: ConfigNode | undefined): Place {
   const format = formatOf(file) ?? 'yaml';
   const segments = key.slice(prefix.length).split(format === 'properties' ? /[./]/ : '/');

@@ -53,7 +53,7 @@ export function spanOf({ path: file, members, parsedText }: SourceFile, path: st
 export function withTokens(source: SourceFile, replacements: readonly Replacement[]): Buffer {
   const { text } = source;
   let [offset, parserOffset] = [0, 0];
-  // The parsers see each CRLF as one character.
+  // Spans count each CRLF as one character, so convert them to offsets in the real text.
   const advanceTo = (target: number): number => {
     for (; parserOffset < target; parserOffset += 1) offset += text.startsWith('\r\n', offset) ? 2 : 1;
     return offset;

@@ -22,7 +22,7 @@ const COMMAND = 'secrets rotate';
 interface TokenFile {
   readonly path: string;
   readonly texts: DocumentTexts;
-  /** By document and token. The same token in another document may be that of another layer. */
+  /** Keyed by document and token, since the same token in another document may belong to another layer. */
   readonly uses: Map<string, TokenUse[]>;
 }
 
@@ -90,7 +90,7 @@ function* tokenUsesOf(layer: Layer, source: SourceFile, texts: DocumentTexts): G
     for (const token of tokenPartsOf(prefix + path, value)) firstUses.getOrInsert(token.text, token);
   for (const [text, token] of firstUses) {
     const location = locateKey({ prefix, source }, token.key);
-    // No member has a token that is damaged, or has escapes. It is reported when its turn comes.
+    // A damaged or escaped token is not found in any member. Use document 0, so that `replaceToken` reports it.
     for (const document of documentsByToken.get(text) ?? [0]) yield { layer, token, document, location };
   }
 }
@@ -110,7 +110,7 @@ function findOutdated({ uses }: TokenFile, problems: Problems): TokenUse[] {
   });
 }
 
-/** Resolves with the reason if that is not possible. */
+/** Resolves with an error message if the token cannot be replaced. */
 async function replaceToken(
   { texts }: TokenFile,
   { layer, token: old, document }: TokenUse,
@@ -128,7 +128,7 @@ async function replaceToken(
   }
 }
 
-/** The recipients of a profile without a layer are unknown. Its secrets would be lost with the old key. */
+/** Warns of tokens that no layer reads. They are not rotated, and become unreadable once the old key is discarded. */
 function warnOfUnreadTokens({ path, texts, uses }: TokenFile, replaced: readonly TokenUse[]): void {
   const oldDigests = new Set(replaced.map(({ token }) => parseToken(token.text)?.recipientsDigest));
   for (const { document, line, token } of texts.tokensBefore()) {

@@ -1,4 +1,3 @@
-/* `watch -- COMMAND` */
 import type { Client, Entry } from '../../../client/client.ts';
 import { withAnySignal } from '../../../client/connection/signals.ts';
 import { hasCode } from '../../../client/errors.ts';
@@ -15,12 +14,12 @@ import { printError, quoteIfNeeded } from '../../program/output.ts';
 import { ChangeTracker, type SettlePolicy } from '../../watching/change-tracker.ts';
 import { warnWhenStale } from '../../watching/stale-warning.ts';
 
-/** What the command gets, or why a base keeps it from running. */
+/** The input for the command, or the problem with a base that prevents a run. */
 type Input =
   | {
       readonly rev: number;
       readonly lines: string;
-      /** The outlines that it inherits. A new one changes a type, which the command may read with `render`. */
+      /** The outlines of the layers. A changed outline also causes a run, since it may change a type. */
       readonly outlines: string;
     }
   | { readonly problem: string };
