@@ -35,7 +35,7 @@ export function isClientCommand(args: readonly string[]): boolean {
   return name !== undefined && Object.hasOwn(CLIENT_COMMANDS, resolveAlias(name));
 }
 
-/** Like `runProgram`, for a program that has its process to itself. */
+/** Like `runProgram`, but also sets up and ends the process. */
 export function runAsProcess(args: readonly string[], loaders: CommandLoaders): Promise<number> {
   return runInOwnProcess(prepare => runProgram(args, loaders, prepare));
 }

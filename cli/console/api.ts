@@ -68,7 +68,7 @@ export interface RollbackStep extends Selection {
   readonly includesEncrypted?: boolean;
 }
 
-/** How to go on after a plan was refused because of other layers. */
+/** The alternatives to offer after a plan was refused because of other layers. */
 export interface Choices {
   /** The rollbacks that give applications their earlier values. The steps of each are run in order. */
   readonly ways: readonly (readonly RollbackStep[])[];
@@ -163,10 +163,12 @@ export interface KeyRules {
 export interface EntryView {
   /** The revision of the store at which the key was read. */
   readonly rev: number;
-  /** null if the key does not exist (`mod` is 0), or if it is sensitive and was not asked for. */
+  /** Null if the key does not exist (`mod` is 0), or if it is sensitive and `reveal` was not set. */
   readonly value: string | null;
   readonly isSensitive: boolean;
-  /** For a JSON object with ciphertext: the value with a mask for each secret. In an `Edit`, the mask keeps that secret. */
+  /**
+   * For a JSON object with ciphertext: the value with a mask for each secret. In an `Edit`, the mask keeps that secret.
+   */
   readonly maskedValue?: string | undefined;
   /** The value, or a member of it, is a ciphertext. */
   readonly isEncrypted?: boolean;
@@ -176,7 +178,9 @@ export interface EntryView {
   readonly mod: number;
   readonly version: number;
   readonly lease: string | undefined;
-  /** Names the layer, with its manifest, file and commit, if `apply` manages the key and the user may read its record. */
+  /**
+   * Names the layer, with its manifest, file and commit, if `apply` manages the key and the user may read its record.
+   */
   readonly source: string | undefined;
 }
 

@@ -1,4 +1,7 @@
-/* Plans rollbacks and promotions. If other layers stand in the way, the refusal has the choices that the CLI prints. */
+/*
+ * Plans rollbacks and promotions. If other layers cause a refusal, the error carries the same alternatives as in the
+ * CLI.
+ */
 import type { Client } from '../../client/client.ts';
 import { planPromote } from '../../client/config/promote.ts';
 import { Refusal } from '../../client/config/review.ts';
@@ -28,12 +31,12 @@ export async function planRollbackStep(
 ): Promise<LocatedPlan> {
   const [keys, options] = [isPrefix ? path : { key: path }, { includeEncrypted: includesEncrypted }];
   try {
-    // The page names stored keys, so a prefix that begins with the mark must not lose it.
+    // If the stored key itself begins with `only:`, do not parse that as the marker.
     const planned = await planRollback(client, keys, rev, options, isAlone || path.startsWith(ONLY_MARK));
     return { ...planned, target: path, source: path };
   } catch (error) {
     if (!(error instanceof IncompleteRollback)) throw error;
-    // A step excludes keys only if the refused rollback did.
+    // The steps have no exclusions to pass on, because the console's rollback has none.
     const ways = error.ways.map(steps =>
       steps.map(({ keys, isAlone, includesEncrypted }) => ({
         path: baseOf(keys),

@@ -55,7 +55,7 @@ export async function inheritedValueOf(client: Client, key: string): Promise<str
   return (await readShownValues(client, environment)).get('')?.shown.value ?? '';
 }
 
-/** A key stands for its members too, which may come from several layers. */
+/** Reads a key together with the keys below it, since its members may come from several layers. */
 async function readTarget(
   client: Client,
   { path, isPrefix }: Target,
@@ -65,7 +65,7 @@ async function readTarget(
   return readEnvironment(client, { keys, layer, includesLeased: true, parseJson: await loadJsonParser() });
 }
 
-/** What the bases alone give the same paths. It is masked as if the layer had inherited all of it. */
+/** The values that the layer would inherit without its overrides, masked by the layer's own rules. */
 async function readInherited(
   client: Client,
   target: Target,

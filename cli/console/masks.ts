@@ -10,8 +10,8 @@ const MAX_LISTED_VIOLATIONS = 100;
 const HIDDEN_REASON = 'has a sensitive value that the schema rejects';
 
 /**
- * The masking of the keys with these prefixes, which masks any other key. Call this after reading the values, so that it
- * includes every policy that was set before they were read.
+ * A masking for the keys with these prefixes. To be safe, it masks every key outside them. Call this after reading the
+ * values, so that it includes every policy that was set before they were read.
  */
 export async function readMasking(client: Client, prefixes: readonly string[] = ['']): Promise<Masking> {
   const isMasked = maskingOf(await maskingPoliciesOf(client, prefixes));

@@ -22,7 +22,7 @@ export async function rename(client: Client, names: Rename, message: string): Pr
   const { rejections } = await review(client, names, mover);
   if (rejections.length > 0) rejectRequest('BAD_REQUEST', rejections.join('; '));
   let rev: number | undefined;
-  // For a `RaftlineError`, the page would say that nothing was written.
+  // Not a `RaftlineError`, for which the page would say that nothing was written.
   const unfinished = (cause?: unknown) =>
     new Error('some keys were renamed, but others still have their old names; rename those again', { cause });
   try {
@@ -41,7 +41,7 @@ async function review(client: Client, { from, to }: Rename, mover: KeyMover): Pr
     return refuse('The two names overlap. Rename the key to a third name first.');
   const { keys, taken } = await mover.scan();
   if (keys === 0) return refuse(`There is no key ${excerpt(from)}.`);
-  // A name that ends in another character stands for a prefix. That does no harm if it has one key, such as `workers `.
+  // A name that does not end in a letter or digit is treated as a prefix. Allow that for one key, such as `workers `.
   const isOneKey = keys === 1 && ![from, to].some(name => name.endsWith('/'));
   if (endsWithName(from) !== endsWithName(to) && !isOneKey)
     return refuse(

@@ -6,7 +6,9 @@ import { validate } from '../../server/state/validate.ts';
 import { runToCompletion } from '../../server/state/work.ts';
 import { listEntries } from '../options/prefix.ts';
 
-/** The stored keys that the schema of `edited` would reject. A node validates only with the schemas that it has stored. */
+/**
+ * The stored keys that the schema of `edited` would reject. A node validates only with the schemas that it has stored.
+ */
 export async function findRejectedKeys(
   client: Client,
   edited: Policy,

@@ -26,7 +26,9 @@ export class ValueSearch {
     this.pattern = new RegExp(RegExp.escape(text), 'iu');
   }
 
-  /** A masked value is never compared, since even a count of matches would let it be guessed one character at a time. */
+  /**
+   * A masked value is never compared, since even a count of matches would let it be guessed one character at a time.
+   */
   findIn(value: string, isMasked: boolean): Excerpt | undefined {
     if (isMasked) this.skipped[mayHoldCiphertext(value) ? 'encryptedValues' : 'maskedValues'] += 1;
     else if (isDataUrl(value)) this.skipped.binaryValues += 1;

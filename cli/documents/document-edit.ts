@@ -24,8 +24,8 @@ export interface DocumentPlan extends PlanWithFindings {
 }
 
 /**
- * Plans to replace a document by its edited text. Rejects with CONFLICT if the prefix has changed since it was read, and
- * with BAD_REQUEST if the text is invalid. The keys that the document left out are left alone.
+ * Plans to replace a document by its edited text. Rejects with CONFLICT if the prefix has changed since it was read,
+ * and with BAD_REQUEST if the text is invalid. The keys that the document left out are left alone.
  */
 export async function planDocument(
   client: Client,

@@ -57,7 +57,7 @@ export interface DocumentView {
   /** A masked JSON object with `KEPT_VALUE` for only some members. Default: the whole value is hidden. */
   maskMembers?(key: string, value: string | null): string | undefined;
   readonly escapeLine?: Escaper;
-  /** Whether a value is not guessed to be a number or a boolean. */
+  /** Whether a value is a secret, which is never guessed to be a number or a boolean. */
   isSecret?(key: string, text: string): boolean;
 }
 
@@ -99,7 +99,7 @@ export async function documentOf(
   }
   const { fileTreeOf, printTree } = await import('../formats/printer.ts');
   const parseJson = await loadJsonParser();
-  // A reading takes far more memory than its tree, so it is dropped before printing.
+  // A `Reading` is far larger than its tree, so this closure lets it be freed before printing.
   const readShown = () => {
     const storedKeyOf = (key: string) => prefix + key.slice(1);
     const isSecret = (key: string, text: string) => view.isSecret?.(storedKeyOf(key), text) === true;

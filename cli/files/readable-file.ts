@@ -8,8 +8,8 @@ export function isOutputPublic(): boolean {
 }
 
 /**
- * Call it before anything is printed. It throws if standard output is a file that everybody can read. The mode of that
- * file stays, since its reader may be another user. `alternative` is another way on, which only some commands have.
+ * Throws if standard output is a world-readable file, so call it before printing. It does not change the mode of the
+ * file, whose reader may be another user. `alternative` is extra advice for the error message.
  */
 export function assertPrivateOutput([key]: readonly string[], alternative?: string): void {
   if (key === undefined || !isOutputPublic()) return;

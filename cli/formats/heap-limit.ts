@@ -1,11 +1,14 @@
-/* V8 aborts a process that exhausts its heap. Node's default heap fits any file within the size limit, but a container's may not. */
+/*
+ * V8 aborts a process that exhausts its heap. Node's default heap fits any file within the size limit, but a
+ * container's may not.
+ */
 import { getHeapStatistics } from 'node:v8';
 import { heapCapacity } from '../../server/memory/heap.ts';
 import { SettingsError } from './tree.ts';
 
-/** The rest is for the program, and for what it makes of the file. */
+/** The rest of the heap is for the program, and for the data that it derives from the file. */
 const USABLE_HEAP_RATIO = 0.7;
-/** This much of V8's limit is available whatever the size of its young generation, which takes a thread to measure. */
+/** This share of V8's limit is always available. The exact capacity needs a worker thread to measure. */
 const CERTAIN_HEAP_RATIO = 0.125;
 
 export function surelyFitsInHeap(bytes: number): boolean {

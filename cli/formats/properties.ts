@@ -19,7 +19,7 @@ import {
 const DOCUMENT_SEPARATOR = /^[#!]---\s*$/;
 /** The drive of a Windows path, at the start of a value, of an option or of a list's item. */
 const WINDOWS_DRIVE = /(?:^|[=;,]|file:\/*)[A-Za-z]:(?=\\)/;
-/** With its colon escaped, a drive comes from a program, whose `\n` is a line break. */
+/** An escaped colon means that a program wrote the line, so `\n` is a real escape and not a lost backslash. */
 const ESCAPED_DRIVE_WITH_LOST_BACKSLASH = /^[A-Za-z]\\:\\[^\\ntrfu]/;
 
 type Node = Properties['nodes'][number];
@@ -72,7 +72,10 @@ function isSeparator({ rawLine }: CommentNode): boolean {
   return DOCUMENT_SEPARATOR.test(rawLine);
 }
 
-/** Outside Spring the separator is an ordinary comment, so sections are merged unless they repeat a name or a list of imports, or have conditions. */
+/**
+ * Outside Spring the separator is an ordinary comment, so sections are merged unless they repeat a name or a list of
+ * imports, or have conditions.
+ */
 function mergeIfIndependent(sections: Section[]): Section[] {
   const entries = sections.flatMap(({ root }) => [...root]);
   const root = new Map(entries);
@@ -90,7 +93,7 @@ function hasCondition({ nodes }: Section): boolean {
   return [...nodes.values()].some(({ key }) => isCondition({ name: key }));
 }
 
-/** Spring takes a separator next to a comment for a part of it. A condition then covers more than the file suggests. */
+/** Spring ignores a separator that is next to a comment, so a condition would cover more than the file suggests. */
 function checkSeparators(nodes: readonly Node[], sections: readonly Section[]): void {
   const markOf = (node: Node | undefined): string | undefined =>
     node?.type === 'comment' && !isSeparator(node) ? node.delimiter : undefined;

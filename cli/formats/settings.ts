@@ -154,7 +154,10 @@ function reportAmbiguities(all: readonly Ambiguity[], { onAmbiguity, isMasked }:
   throw new SettingsError(messages.join('; '));
 }
 
-/** The syntax trees of a text, or the one that its `profiles` give. Throws a SettingsError if it is invalid or ambiguous. */
+/**
+ * The syntax trees of a text, or the one that its `profiles` give. Throws a SettingsError if it is invalid or
+ * ambiguous.
+ */
 export async function parseDocuments(
   text: string,
   format: SettingFormat,
@@ -170,7 +173,7 @@ export function parseWith(parse: Parser, text: string, options: ParseOptions): C
   return asSettingsError(() => parseText(text.replace(/\r\n?/g, '\n'), parse, options));
 }
 
-/** A parser whose one document is what Spring makes of those for some profiles. */
+/** Wraps a parser so that it returns one document: the merge that Spring would make for these profiles. */
 function withProfiles(parse: Parser, format: SettingFormat, profiles: readonly string[]): Parser {
   return (text, options) => {
     // In TOML or INI, a profile could be taken for the name of a section.

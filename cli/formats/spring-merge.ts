@@ -24,8 +24,8 @@ export function mergeAsSpring(documents: readonly SpringDocument[], onCopy: Copy
   const valueIds = new Set(properties.map(({ path }) => idOf(path)));
   const root: ConfigMap = new Map();
   for (const { document, path, steps, value } of properties) {
-    // A logger may have a level in one document, and loggers below it in another. A tree has room for both only if the
-    // longer name has dots, as in `shop: INFO` and `shop.db: DEBUG`.
+    // One document may set the level of a logger, and another the levels of its children. A tree can hold both only if
+    // the longer name has dots, as in `shop: INFO` and `shop.db: DEBUG`.
     const depth = path.findIndex((_, index) => valueIds.has(idOf(path.slice(0, index + 1))));
     const copy = (parent: ConfigMap, name: string, original: Step): void => {
       if (original.parent.bareNames?.has(name)) markBareName(parent, name);
@@ -60,7 +60,7 @@ export function checkAdditiveLists(documents: readonly SpringDocument[]): void {
     rejectLine(dropped.later.line, describeDroppedItem(dropped.list, `line ${dropped.earlier.line}`));
 }
 
-/** A property that is overridden at its own path stays, since it gives its override a place in the order. */
+/** Keeps a property that is overridden at the same path, since the override takes its position. */
 function propertiesInEffect(documents: readonly SpringDocument[]): SourcedProperty[] {
   const all = documents.flatMap((document, index) =>
     document.properties.map(property => {

@@ -24,8 +24,8 @@ export function parseProfiles(texts: readonly string[]): string[] | undefined {
 }
 
 /**
- * The documents that are in effect, without their conditions. Throws a `SettingsError` where that is not certain. Without
- * any profile, they are those of `default`, and activate nothing.
+ * The documents that apply for these profiles, with their conditions removed. Throws a `SettingsError` if that cannot
+ * be decided. An empty list selects the documents of `default`, and activates no profile.
  */
 export function selectByProfiles(
   documents: readonly SpringDocument[],
@@ -42,7 +42,7 @@ export function selectByProfiles(
   for (const document of selected) checkDecidable(document);
   for (const document of documents) checkGroups(document, active);
   checkKnown(documents, profiles);
-  // Neither property is ever added, since Spring rejects both in a file such as `application-prod.properties`.
+  // Only rewrite these properties, and never add one: Spring rejects both in `application-prod.properties`.
   const hasActive = selected.some(({ properties }) => properties.some(({ name }) => ACTIVE.test(name)));
   const ownChoice = hasActive ? ACTIVE : FALLBACK;
   return selected.map(({ line, properties }) => ({
@@ -53,7 +53,7 @@ export function selectByProfiles(
   }));
 }
 
-/** The file's own choice, usually `dev`, would turn on the development beans in production. */
+/** Replaces the file's own active profile, usually `dev`, which would enable the development beans in production. */
 function activating({ name, line, steps }: SpringProperty, profiles: readonly string[]): SpringProperty {
   return {
     ...namesOfPath(['spring', 'profiles', ACTIVE.test(name) ? 'active' : 'default']),
@@ -121,7 +121,7 @@ function checkKnown(documents: readonly SpringDocument[], profiles: readonly str
       for (const profile of itemsOf(property.value)) if (!PLACEHOLDER.test(profile)) known.add(profile);
   }
   if (profiles.some(profile => known.has(profile))) return;
-  // With `default` alone, the application would no longer start with its own profile.
+  // Suggest both names: with `default` alone, the application would start without the requested profile.
   const names = [...profiles, 'default'].map(name => quoteIfNeeded(name));
   throw new SettingsError(
     `it has no profile ${formatTruncatedList(profiles)}, only ${formatTruncatedList([...known])}; correct the name, or if none of these applies, use --profile ${names.join(',')}, or "profile: [${names.join(', ')}]" for a layer`,

@@ -69,7 +69,7 @@ function printIfBinary(value: string): string | undefined {
   return isBinary ? `!!binary ${bytes.toString('base64')}` : undefined;
 }
 
-/** The length is that before `escapeLine`, which keeps the layout of a document the same for each terminal. */
+/** Measures the name before `escapeLine`, so that the layout does not depend on the terminal. */
 function isLongKey(name: string, key: string): boolean {
   return (key.startsWith('"') ? JSON.stringify(name) : key).length > MAX_IMPLICIT_KEY_CHARS;
 }

@@ -50,7 +50,9 @@ const MARKER_VARIABLE = 'RAFTLINE_COMMAND';
 const DEFAULT_PATH = '/usr/bin:/bin';
 /** Allowance for what spawning adds to argv and the environment: the full path, the interpreter and the marker. */
 const SPAWN_OVERHEAD_BYTES = 4_096;
-/** Arguments and variables of this size fit everywhere: it is the lowest limit of Linux, and other systems allow more. */
+/**
+ * Arguments and variables of this size fit everywhere: it is the lowest limit of Linux, and other systems allow more.
+ */
 const MIN_SPAWN_LIMIT_BYTES = 128 * 1_024;
 /** Each argument and variable also takes a pointer and a terminating NUL. */
 const SPAWN_BYTES_PER_STRING = 9;
@@ -66,7 +68,9 @@ export interface ChildCommandOptions {
   readonly stopTimeout?: number;
   /** If false, no signal is forwarded. */
   readonly forwardsSignals?: boolean;
-  /** If true, this process stands for the child, and also forwards the signals that are for the child alone. */
+  /**
+   * If true, this process is a transparent wrapper, and also forwards the signals that are meant for the child alone.
+   */
   readonly isWrapped?: boolean;
   /** If true, the child gets no inherited descriptor that holds a lock. */
   readonly isHook?: boolean;
@@ -76,7 +80,10 @@ export interface ChildCommandOptions {
   readonly stopsChildFirst?: boolean;
   /** If true, the only argument is a command line for the system shell (cmd on Windows). */
   readonly isShellLine?: boolean;
-  /** Receives the child's stdout and stderr. The child then has no terminal or inherited descriptors, and its own process group. */
+  /**
+   * Receives the child's stdout and stderr. The child then has no terminal or inherited descriptors, and its own
+   * process group.
+   */
   readonly onOutput?: (text: string) => void;
 }
 
@@ -196,7 +203,10 @@ export class ChildCommand {
     else this.#sendSignal(signal);
   }
 
-  /** `ChildProcess.kill` would report a child that has changed its user as an error, which ends the wait for its exit. */
+  /**
+   * Avoids `ChildProcess.kill`, which emits an error if the child has changed its user, and so ends the wait for its
+   * exit.
+   */
   #signalChild(signal: NodeJS.Signals): void {
     if (signal === 'SIGTERM') this.#sigtermSentAt = performance.now();
     const { pid, exitCode, signalCode } = this.#child ?? {};
@@ -301,7 +311,7 @@ export async function runHook(argv: readonly string[], options: ChildCommandOpti
   }
 }
 
-/** Resolves with the signal that has ended the wait, if any. A hook that starts after it would never get it. */
+/** Flushes the output, or resolves with a stop signal that arrives first. A hook must not start after that signal. */
 async function flushOutputUnlessStopped(): Promise<NodeJS.Signals | undefined> {
   let stopHandling = (): void => {};
   const stopped = new Promise<NodeJS.Signals>(resolve => {
@@ -429,7 +439,7 @@ function spawnWatchdog(stopTimeout: number): ChildProcess | undefined {
   const script = `read -r it || exit; read -r _; kill -TERM "$it"; left=$1
     while [ "$left" -gt 0 ] && kill -0 "$it"; do sleep 0.1; left=$((left - 1)); done; kill -KILL "$it"`;
   const args = ['-c', script, 'sh', String(Math.ceil(stopTimeout / 100))];
-  // If there is no shell, no free descriptor or no memory, run without a watchdog. Only the last is thrown.
+  // Run without a watchdog if there is no shell, descriptor or memory. `spawn` throws for memory, and emits the others.
   let shell: ChildProcessByStdio<Writable, null, null>;
   try {
     shell = spawn('sh', args, { stdio: ['pipe', 'ignore', 'ignore'], detached: true });

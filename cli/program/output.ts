@@ -53,7 +53,7 @@ export function closedPipeSignal(): AbortSignal {
   return closedPipeOf(process.stdout).signal;
 }
 
-/** For a listing that has its process to itself. Nothing else is lost if it does not finish. */
+/** Exits when the pipe closes. Only for a listing in its own process, where no other work is lost. */
 export function exitOnClosedPipe(): void {
   onAbort(closedPipeSignal(), () => void exitAfterOutput(0));
 }

@@ -22,7 +22,7 @@ const stopController = new AbortController();
 /** Its reason is the name of the signal. */
 const stopRequest = stopController.signal;
 
-/** Its `write` never asks for a pause, since a buffer of its own would reorder the lines of the two streams. */
+/** `write` never signals backpressure, since a buffer in each stream would reorder the lines of the two streams. */
 export class QueuedStream extends Writable {
   readonly fd: number;
   readonly isTTY: boolean;
@@ -62,7 +62,7 @@ export class QueuedStream extends Writable {
   }
 }
 
-/** A file keeps Node's stream, which writes at once. So does everything on Windows, which has no such flag. */
+/** A regular file keeps Node's synchronous stream. Windows has no non-blocking flag, so nothing is replaced there. */
 export function replaceStandardStreams(onDropped: (lineCount: number) => void): void {
   if (process.platform === 'win32') return;
   for (const [name, fd] of Object.entries({ stdout: 1, stderr: 2 })) {
@@ -74,7 +74,7 @@ export function replaceStandardStreams(onDropped: (lineCount: number) => void): 
   }
   if (queues.size === 0) return;
   observeStopSignals(name => stopController.abort(name));
-  // libuv starts its threads at their first use, and aborts if it cannot. That must not be the report of a shortage.
+  // Start libuv's thread pool now. It aborts if it cannot start, which must not happen while reporting a shortage.
   fstat(1, () => {});
 }
 
@@ -88,8 +88,8 @@ function findBusyQueue(): OutputQueue | undefined {
 }
 
 /**
- * Call it when the command has finished. A pending write keeps the process alive until a slow reader has everything.
- * `process.exit` would wait for the thread of that write too, so only a signal can end the wait.
+ * Call this when the command has finished. A pending write keeps the process alive until a slow reader catches up, and
+ * even `process.exit` would wait for it. So after a stop request, the process kills itself with that signal.
  */
 export function limitWaitForReader(): void {
   const dieIfBusy = () => findBusyQueue() && dieOfSignal(stopRequest.reason);

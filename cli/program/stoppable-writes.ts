@@ -1,4 +1,4 @@
-/* A command that writes in several requests must outlive a signal, to say that it has written only a part. */
+/* A command that writes in several requests must survive a signal, so that it can report a partial write. */
 import { type CommandContext, runUntilStopped, whenAborted } from './command-context.ts';
 import { exitCodeForSignal, stopBySignal } from './signals.ts';
 
@@ -7,8 +7,8 @@ type Outcome<Result> =
   | { readonly isStopped: true; readonly status: number };
 
 /**
- * Runs `write`, which must pass the signal to its requests. Ctrl-C, SIGTERM and SIGHUP end the wait at once, even if the
- * node is silent, so the outcome of the last request is then unknown.
+ * Runs `write`, which must pass the signal to its requests. Ctrl-C, SIGTERM and SIGHUP end the wait at once, even if
+ * the node is silent, so the outcome of the last request is then unknown.
  */
 export function untilStopped<Result>(
   context: CommandContext,

@@ -14,8 +14,8 @@ import { runToCompletion } from '../../server/state/work.ts';
 import { schemaOf } from './schemas.ts';
 
 /**
- * The violations that a change gives an environment which had none. The store does not record which environments are meant
- * to be partial, so only one that meets its schema must keep meeting it. A change may take a whole layer away.
+ * The schema violations that a change introduces in an environment. The store does not record which environments are
+ * meant to be incomplete, so only an environment that was valid before is checked. Removing a whole layer is allowed.
  */
 export function findNewViolations({ layer, before, after, schema }: ChangedEnvironment): Violation[] {
   const exists = (stack: readonly LayerTexts[]) =>
@@ -27,7 +27,9 @@ export function findNewViolations({ layer, before, after, schema }: ChangedEnvir
   return violations.length > 0 && check(before)?.length === 0 ? violations : [];
 }
 
-/** The violations in the document that the readers of a layer get. `stack` has its bases, lowest first, and then itself. */
+/**
+ * The violations in the document that the readers of a layer get. `stack` has its bases, lowest first, and then itself.
+ */
 export function stackViolationsOf(prefix: string, schema: string, stack: readonly LayerTexts[]): Violation[] {
   // Each secret has been checked in its own layer, whose patterns may differ.
   const policy = { prefix, schema, encrypt: ['*'], isStandard: true };

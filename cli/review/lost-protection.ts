@@ -80,7 +80,7 @@ export async function describeUnprotected(
   return `the policies of ${from} are not copied: under ${to}, ${losses.join(', ')}; add these with raftline policy set`;
 }
 
-/** The same for a move, which also loses the masks of the other layers of a chain. `all` has every policy. */
+/** Like `describeUnprotected`, for a move. It includes the masks that other layers of a chain provide. */
 export async function describeUnprotectedMove(
   client: Client,
   all: readonly Policy[],

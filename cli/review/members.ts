@@ -122,7 +122,7 @@ export async function compareShownMembers(
   }));
 }
 
-/** An earlier state is also masked by the bases that it had then. */
+/** Uses the chain of each environment, so a past state is masked by the bases that it had at that time. */
 async function readMaskingPolicies(client: Client, environments: readonly Environment[]): Promise<Policy[]> {
   const chains = environments.map(({ chain }) => chain);
   const policies = await maskingPoliciesOf(client, chains.flat());
@@ -130,8 +130,8 @@ async function readMaskingPolicies(client: Client, environments: readonly Enviro
 }
 
 /**
- * The names inside a sensitive JSON value may be secrets too, as in a map from tokens to users. So such a value becomes one
- * member. Its text is never shown, and serves only to notice a change.
+ * The names inside a sensitive JSON value may be secrets too, as in a map from tokens to users. So such a value becomes
+ * one member. Its text is never shown, and serves only to notice a change.
  */
 function withoutSecretNames(
   { directory, members }: Environment,

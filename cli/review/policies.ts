@@ -15,8 +15,8 @@ export async function policiesOf(client: Client): Promise<ClusterPolicy[]> {
 }
 
 /**
- * The policies that mask the keys with these prefixes, and give them their types. They do not suffice to validate a write,
- * since the document of a schema has other keys too.
+ * The policies that decide the masks and types of the keys with these prefixes. They are not enough to validate a
+ * write, since a schema may cover keys outside the prefixes.
  */
 export async function readingPoliciesOf(
   client: Client,
@@ -28,7 +28,7 @@ export async function readingPoliciesOf(
   return toClusterPolicies(lists.flatMap(list => list ?? []));
 }
 
-/** Those policies, and the patterns that a layer gets from the others of its chains. Use these to decide what is masked. */
+/** `readingPoliciesOf`, plus the secret patterns from the other layers of each chain. Use these for masking. */
 export async function maskingPoliciesOf(
   client: Client,
   prefixes: readonly string[],

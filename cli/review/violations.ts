@@ -42,7 +42,9 @@ function isToOutline({ key }: PlannedWrite): boolean {
   return hasOutlineName(key);
 }
 
-/** Like `findViolations`, but an environment that meets its schema must also keep meeting it. `all` has every policy. */
+/**
+ * Like `findViolations`, but an environment that meets its schema must also keep meeting it. `all` has every policy.
+ */
 export async function findPlanViolations(
   client: Client,
   all: readonly ClusterPolicy[],
@@ -67,7 +69,7 @@ export async function findPlanViolations(
     }
   }
   const violations = await findViolations(client, all, notingLayerWrites());
-  // Bulk data is no document.
+  // Skip the check of environments for bulk data.
   if (violations.length > 0 || layerWrites.size === 0 || chars > MAX_COMPARED_CHARS) return violations;
   const affected = new AffectedEnvironments(client);
   await affected.find([...layerWrites.keys()], all);
@@ -101,7 +103,7 @@ export async function findViolations(
     violations.push(...(await Promise.all(batch.splice(0).map(entry => client.validate(entry)))).flat());
 
   const documentWrites = new Map<SchemaPolicy, PlannedWrite[]>();
-  /** A node would read the keys with the stored outlines, so where those change, all rules are checked here. */
+  /** A node would validate with the stored outlines. If the write changes those, all rules are checked locally. */
   const exactPolicies = new Set<SchemaPolicy>();
   for await (const write of writes) {
     const { key, value, isLeased } = write;

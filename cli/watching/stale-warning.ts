@@ -7,7 +7,7 @@ const POLL_INTERVAL_MS = 500;
 /** The number of consecutive stale polls before a warning. An ordinary failover finishes sooner. */
 const MAX_STALE_POLLS = 3;
 
-/** A denial that is being outlasted is the `failure` of a cache, and the `denial` of a view. */
+/** While a denial is being retried, a cache reports it as `failure`, and a view as `denial`. */
 interface Watched extends Pick<Cached, 'isCurrent' | 'stale' | 'ended'> {
   readonly failure?: Error | undefined;
   readonly denial?: Error | undefined;

@@ -18,7 +18,9 @@ interface DocumentDraft extends DocumentEdit {
   readonly rev: number;
 }
 
-/** All keys of a prefix as one text. It follows the store until the user types; from then on, a change is a conflict. */
+/**
+ * All keys of a prefix as one text. It follows the store until the user types; from then on, a change is a conflict.
+ */
 export function DocumentTab({ prefix, hasBase }: { prefix: string; hasBase: boolean }) {
   const { session } = useConsole();
   const { draft, setDraft, clearSubmitted } = useDraft<DocumentDraft>(`document ${prefix}`);

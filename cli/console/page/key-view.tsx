@@ -150,7 +150,10 @@ function Facts({ entry, canWrite }: { entry: EntryView; canWrite: boolean }) {
   );
 }
 
-/** Shows what others did to the key since the edit started. The draft can be saved only after the user has accepted that. */
+/**
+ * Shows what others did to the key since the edit started. The draft can be saved only after the user has accepted
+ * that.
+ */
 function Conflict({ path, draft, currentMod }: { path: string; draft: Draft; currentMod: number }) {
   const { setDraft } = useConsole();
   const target = { path, isPrefix: false };

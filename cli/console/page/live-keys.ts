@@ -46,8 +46,8 @@ export function useFullReload(reload: () => void): void {
 }
 
 /**
- * The names of the readable keys other than outlines, kept current. A hidden tab closes its stream, because a browser opens only six
- * connections to a server.
+ * The names of the readable keys other than outlines, kept current. A hidden tab closes its stream, because a browser
+ * opens only six connections to a server.
  */
 export function useLiveKeys(roots: readonly string[] | undefined, isVisible: boolean) {
   const [tree, setTree] = useState<KeyTree>();

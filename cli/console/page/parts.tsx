@@ -117,7 +117,7 @@ export function WriteDialog(props: WriteDialogProps) {
     onClose,
   } = props;
   const dialog = useRef<HTMLDialogElement>(null);
-  // After a conflict, the user must open the dialog again.
+  // Keep the message, since the user must reopen the dialog after a conflict.
   const [unwrittenMessage, setUnwrittenMessage] = useKeptState(`message ${action} ${location.hash}`, '');
   const [message, setMessage] = useState(unwrittenMessage);
   const { isBusy, error, run } = useAction();

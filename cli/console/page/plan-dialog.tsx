@@ -82,7 +82,7 @@ interface ChoiceProps {
   onChoose(): void;
 }
 
-/** A way on after a refusal. Its button writes nothing, and leads to another diff. */
+/** An alternative that is offered after a refusal. Its button writes nothing, and opens another diff. */
 export function Choice({ purpose, children, onChoose }: ChoiceProps) {
   return (
     <div class="choice">

@@ -43,7 +43,7 @@ export function linkToComparison(name: string, { rev, base, baseRev }: Baseline)
   return `${tab}&rev=${rev}&base=${encodePath(base)}&baseRev=${baseRev}`;
 }
 
-/** The name of a selection on the command line. A path that begins with the mark itself must not lose it. */
+/** The name of a selection on the command line. A path that itself begins with `only:` gets a second marker. */
 export function nameOf({ path, isAlone }: Pick<Selection, 'path' | 'isAlone'>): string {
   return isAlone || path.startsWith(ONLY_MARK) ? ONLY_MARK + path : path;
 }

@@ -185,7 +185,7 @@ export function Sidebar({ tree, selected }: { tree: KeyTree | undefined; selecte
   );
 }
 
-/** This is in the place of the tree, since a narrow screen shows nothing else at first. */
+/** Shown in place of the tree, since a narrow screen shows nothing else at first. */
 function FirstSteps() {
   const [writable] = useConsole().session.writable;
   return (
