@@ -98,3 +98,13 @@ describe(
     });
   }),
 );
+
+describe(
+  'the reference of schemas',
+  simulated(() => {
+    const cluster = TestCluster.forEachTest({ nodes: 1 });
+    const page = readFileSync(new URL('../../docs/reference/schemas.md', import.meta.url), 'utf8');
+
+    it('the commands of its example print what it shows', () => follow(cluster, page));
+  }),
+);
