@@ -18,6 +18,7 @@ import type { Op } from '../../src/wire/op-traits.ts';
 import { COMMON_FIELDS, OPS } from '../../src/wire/ops.ts';
 import { LineClient } from '../../tools/shared/line-client.ts';
 import { txn } from '../server/state/stores.ts';
+import { readProtocolPages } from '../shared/protocol-examples.ts';
 import { simulated } from '../shared/simulated.ts';
 import { TestCluster } from '../shared/test-cluster.ts';
 
@@ -46,7 +47,7 @@ const OPS_NEEDING_SETUP = [
 const SERVICE_METHODS_HINT = 'the methods of the services in proto/raftline.proto';
 const FORWARDED_OPS_HINT = 'the operations of AnyRequest and AnyReply in proto/raftline.proto';
 
-const PROTOCOL = readFileSync(new URL('../../PROTOCOL.md', import.meta.url), 'utf8');
+const PROTOCOL = readProtocolPages();
 
 const namesField = (text: string, field: string) =>
   text.includes(`\`${field}\``) || text.includes(`"${field}":`);
@@ -59,12 +60,12 @@ describe('the gRPC schema and the line protocol', () => {
     expect([...inSchema].sort(), SERVICE_METHODS_HINT).to.deep.equal(onLines.sort());
   });
 
-  it('PROTOCOL.md mentions every operation', () => {
+  it('the specification mentions every operation', () => {
     const missing = Object.keys(OPS).filter(op => !PROTOCOL.includes(`\`${op}\``));
-    expect(missing, 'operations that PROTOCOL.md lacks').to.deep.equal([]);
+    expect(missing, 'operations that docs/reference/protocol.md lacks').to.deep.equal([]);
   });
 
-  it('PROTOCOL.md names each field in a paragraph or a row that names its operation', () => {
+  it('the specification names each field in a paragraph or a row that names its operation', () => {
     const lines = PROTOCOL.split('\n');
     const missing = (Object.entries(OPS) as [string, Op][]).flatMap(([op, { required, optional }]) => {
       const aboutOp = lines
@@ -74,15 +75,15 @@ describe('the gRPC schema and the line protocol', () => {
       const fields = Object.keys({ ...required, ...optional }).filter(field => !(field in SESSION_FIELDS));
       return fields.filter(field => !namesField(aboutOp, field)).map(field => `"${field}" of ${op}`);
     });
-    expect(missing, 'fields that PROTOCOL.md lacks').to.deep.equal([]);
+    expect(missing, 'fields that docs/reference/protocol.md lacks').to.deep.equal([]);
   });
 
-  it('PROTOCOL.md names each field of a condition', () => {
+  it('the specification names each field of a condition', () => {
     const aboutConditions = PROTOCOL.split(/^#+ /m)
       .filter(section => /condition/i.test(section))
       .join();
     const missing = Object.keys(CONDITION_FIELDS).filter(field => !namesField(aboutConditions, field));
-    expect(missing, 'fields of a condition that PROTOCOL.md lacks').to.deep.equal([]);
+    expect(missing, 'fields of a condition that docs/reference/protocol.md lacks').to.deep.equal([]);
   });
 
   const generatedMethods = METHODS.filter(({ op }) => Object.hasOwn(OPS, op));

@@ -7,7 +7,7 @@ interface ClusterConformanceOptions extends Pick<ConformanceTarget, 'stage' | 'e
   readonly role: 'the leader' | 'a follower';
 }
 
-/** Runs the PROTOCOL.md conformance suite against one of three nodes. */
+/** Runs the protocol's conformance suite against one of three nodes. */
 export function clusterConformance({ role, ...target }: ClusterConformanceOptions): void {
   const start = async () => {
     const cluster = new TestCluster();

@@ -17,7 +17,7 @@ import { transactions } from './conformance/transactions.ts';
 import { watches } from './conformance/watches.ts';
 import { simulated } from './simulated.ts';
 
-/** A node to test against PROTOCOL.md. `start` resolves when the node accepts writes. */
+/** A node to test against the protocol's specification. `start` resolves when the node accepts writes. */
 export interface ConformanceTarget {
   readonly name: string;
   readonly stage: number;

@@ -1,9 +1,9 @@
 import { expect } from 'chai';
 import type { LineClient, Reply } from '../../../tools/shared/line-client.ts';
 
-/** Intentional differences between a stage's replies and PROTOCOL.md. */
+/** Intentional differences between a stage's replies and the protocol's specification. */
 export interface Exceptions {
-  /** Extra fields in replies to `get` and `list` that PROTOCOL.md does not specify. */
+  /** Extra fields in replies to `get` and `list` that the protocol does not specify. */
   readonly reads?: Readonly<Record<string, unknown>>;
   /** False if the stage cannot confirm a read, and rejects `"read":"linearizable"`. */
   readonly linearizable?: false;
