@@ -4,9 +4,9 @@ import { OP_ALIASES } from '../../src/wire/ops.ts';
 export interface Flag {
   /**
    * - `duration`: `500ms`, `5s`, `30m`, `12h`, `7d`, or a number of seconds. Parsed into milliseconds.
-   * - `milliseconds`: the same, but a bare number means milliseconds.
+   * - `milliseconds`: like `duration`, but a bare number means milliseconds.
    * - `seconds`: `30`, `30s` or `5m`. Parsed into seconds.
-   * - `time`: a point in the past. It is checked, but stays text (see times.ts).
+   * - `time`: a point in the past. The parser validates it, and passes it on as text (see times.ts).
    * - `strings`: may be repeated, and each value may contain commas.
    */
   readonly type:
@@ -64,14 +64,20 @@ export interface Invocation<Declared extends Flags = CommonFlags> {
   readonly childArgv: readonly string[];
 }
 
+/**
+ * A command of the program. Its `--help` must fit on one screen before the options, so detailed rules belong in
+ * tools/docs/cli-rules.md, from which `npm run docs` puts them into the reference.
+ */
 export interface Command<Declared extends Flags = Flags> {
   readonly name: string;
   /** One line for the list of commands. */
   readonly about: string;
-  /** The usage line, such as `get KEY`. */
+  /** The syntax, such as `get KEY`. A bar separates several forms, as in `access on | access off`. */
   readonly usage: string;
-  /** Paragraphs and examples for its own `--help`. */
+  /** What a user must know to run the command, in a paragraph or two. Indented lines are not wrapped. */
   readonly details?: string;
+  /** Shell commands that can be pasted as they are, so they have no comments. */
+  readonly examples: readonly string[];
   readonly flags: Declared;
   /** The number of positional arguments. */
   readonly arity: readonly [min: number, max: number];
@@ -85,7 +91,7 @@ export interface Command<Declared extends Flags = Flags> {
   readonly hasSecretArgument?: true;
   /** False if the invocation touches only files and so needs no login. Default: true. */
   contactsNode?(invocation: Invocation<Declared>): boolean;
-  /** True if the invocation only prints what it reads, so that a closed pipe may end it. Any other one finishes. */
+  /** True if the invocation only prints what it reads. A closed pipe ends such a command, while others run to the end. */
   isListing?(invocation: Invocation<Declared>): boolean;
   /** Resolves with the exit status (see `EXIT_STATUS_HELP`). */
   run(invocation: Invocation<Declared>): Promise<number>;
@@ -96,6 +102,11 @@ export function defineCommand<Declared extends Flags>(command: Command<Declared>
   return command;
 }
 
+/** The forms of a command, each with the name of the program. A bar within a form does not separate forms. */
+export function usageForms({ name, usage }: Command): string[] {
+  return usage.split(new RegExp(` \\| (?=${name} )`)).map(form => `raftline ${form}`);
+}
+
 /** The subcommands that a usage line names, such as `grant` and `list` in `lease grant TTL | lease list`. */
 export function subcommandsIn(usage: string): string[] {
   const secondWords = usage.split(' | ').map(form => form.split(' ')[1] ?? '');
@@ -104,6 +115,10 @@ export function subcommandsIn(usage: string): string[] {
 
 /** Command names that users know from other tools. */
 export const ALIASES: ReadonlyMap<string, string> = new Map<string, string>([...OP_ALIASES, ['mv', 'move']]);
+
+export function aliasesOf({ name }: Command): string[] {
+  return [...ALIASES].filter(([, target]) => target === name).map(([alias]) => alias);
+}
 
 export function resolveAlias(name: string): string {
   return ALIASES.get(name) ?? name;

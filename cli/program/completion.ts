@@ -154,7 +154,7 @@ function powershellScript(commands: readonly CompletionSpec[]): string {
   const table = (rows: readonly (readonly [string, string])[]) =>
     `[ordered]@{ ${rows.map(([name, value]) => `${text(name)} = ${value}`).join('; ')} }`;
   const lines = commands.map(({ name, about, flags, subcommands, takesKey }) => {
-    // The choices of each option that takes a value; there may be none.
+    // Every option that takes a value is listed, with an empty list if it has no fixed choices.
     const valueFlags = flags.filter(([, flag]) => takesValue(flag));
     const choices = valueFlags.map(
       ([flag, spec]) => [`--${flag}`, `@(${choicesOf(spec).map(text)})`] as const,
@@ -208,12 +208,14 @@ export function completionCommand(load: () => Promise<readonly Command[]>): Comm
     name: 'completion',
     about: 'prints a shell completion script for commands, options and keys',
     usage: `completion ${Object.keys(SHELLS).join('|')}`,
-    details: `Completion does not work through npx. Add the line for your shell to its startup file:
-
-  source <(raftline completion bash)            ~/.bashrc
-  source <(raftline completion zsh)             ~/.zshrc, after compinit
-  raftline completion fish | source             ~/.config/fish/config.fish
-  raftline completion powershell | Out-String | Invoke-Expression     $PROFILE`,
+    details: `Add the line for your shell to its startup file, in zsh after compinit. Completion does not work
+through npx.`,
+    examples: [
+      'source <(raftline completion bash)',
+      'source <(raftline completion zsh)',
+      'raftline completion fish | source',
+      'raftline completion powershell | Out-String | Invoke-Expression',
+    ],
     flags: {},
     arity: [1, 1],
     async run({ args: [shell = ''] }) {

@@ -1,8 +1,8 @@
 import { VERSION } from '../../src/wire/version.ts';
 import { flagPlaceholder } from './arguments.ts';
-import { ALIASES, type Command } from './command-spec.ts';
+import { aliasesOf, type Command, usageForms } from './command-spec.ts';
 import { EXIT_STATUS_HELP } from './exit-status.ts';
-import { formatColumns, hangingIndent, wrapParagraphs } from './layout.ts';
+import { formatColumns, wrapParagraphs } from './layout.ts';
 import { colourise } from './output.ts';
 
 /** The sections of `raftline --help`, everyday commands first. */
@@ -62,7 +62,8 @@ usage: raftline COMMAND [ARGUMENTS] [OPTIONS]
 ${formatCommandGroups(commands)}
 
 ${wrapParagraphs(`Run raftline COMMAND --help for details. Client commands take --address A[,B…] (default: RAFTLINE_ADDRESS, or 127.0.0.1:7001) and --timeout MS.
-Without a command, raftline opens an interactive prompt. raftline --version prints the version.`)}
+Without a command, raftline opens an interactive prompt. raftline --version prints the version.
+The manual starts at docs/README.md in the raftline package. After a global installation, the package is in the directory that npm root -g prints.`)}
 
 ${colourise('heading', 'Exit status')}
 ${formatColumns(EXIT_STATUS_HELP)}`;
@@ -78,19 +79,31 @@ export function promptHelp(commands: readonly Command[]): string {
   return `${formatColumns([...rows, ...promptRows])}\n\nQuote arguments that contain spaces: set /greeting "good morning". Tab completes commands and keys.`;
 }
 
+/** Everything before the options must fit on one screen (see test/cli/program/help.test.ts). */
 export function commandHelp(command: Command): string {
+  const { details, examples } = command;
   const flags = Object.entries(command.flags).map(([name, flag]): [string, string] => [
     `--${name} ${flagPlaceholder(flag)}`.trimEnd(),
     flag.about,
   ]);
-  const parts = [hangingIndent('usage: raftline ', command.usage), toSentence(command.about)];
-  const aliases = [...ALIASES].filter(([, name]) => name === command.name).map(([alias]) => alias);
-  if (aliases.length > 0) parts.push(`Aliases: ${aliases.join(', ')}.`);
-  if (command.details !== undefined) parts.push(wrapParagraphs(command.details));
-  if (flags.length > 0) parts.push(`options:\n${formatColumns(flags)}`);
-  return parts.join('\n\n');
+  return [
+    `usage: ${usageForms(command).join('\n       ')}`,
+    wrapParagraphs(summaryOf(command)),
+    ...(details === undefined ? [] : [wrapParagraphs(details)]),
+    `examples:\n${examples.join('\n').replace(/^/gm, '  ')}`,
+    `reference: ${referenceOf(command)} in the raftline package`,
+    ...(flags.length === 0 ? [] : [`options:\n${formatColumns(flags)}`]),
+  ].join('\n\n');
 }
 
-function toSentence(text: string): string {
-  return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+/** The purpose of a command as a sentence, followed by its aliases. */
+export function summaryOf(command: Command): string {
+  const { about } = command;
+  const aliases = aliasesOf(command);
+  const sentence = `${about.charAt(0).toUpperCase()}${about.slice(1)}.`;
+  return aliases.length === 0 ? sentence : `${sentence} Aliases: ${aliases.join(', ')}.`;
+}
+
+function referenceOf({ name }: Command): string {
+  return name === 'serve' ? 'docs/reference/server-flags.md' : `docs/reference/cli.md#${name}`;
 }

@@ -13,7 +13,7 @@ export function wrapParagraphs(text: string): string {
 }
 
 /** Wraps `text` after `head`, and aligns continuation lines with it. */
-export function hangingIndent(head: string, text: string): string {
+function hangingIndent(head: string, text: string): string {
   return `${head}${wrap(text, LINE_WIDTH - head.length).join(`\n${' '.repeat(head.length)}`)}`;
 }
 

@@ -1,8 +1,9 @@
 import { getOwn } from '../../src/collections/get-own.ts';
 import { VERSION } from '../../src/wire/version.ts';
 import { flagPlaceholder } from './arguments.ts';
-import { ALIASES, CLIENT_FLAGS, type Command, type Flag } from './command-spec.ts';
+import { CLIENT_FLAGS, type Command, type Flag, usageForms } from './command-spec.ts';
 import { EXIT_STATUS_HELP } from './exit-status.ts';
+import { summaryOf } from './help.ts';
 
 const ENV_VARIABLES: readonly (readonly [names: string, about: string])[] = [
   ['RAFTLINE_ADDRESS', 'Comma-separated node addresses.'],
@@ -43,16 +44,15 @@ function formatFlags(flags: readonly (readonly [name: string, Flag])[]): string[
   ]);
 }
 
-function commandSection({ name, about, usage, details = '', flags }: Command): string[] {
-  const aliases = [...ALIASES].filter(([, command]) => command === name).map(([alias]) => alias);
+function commandSection(command: Command): string[] {
+  const { name, details = '', examples, flags } = command;
   return [
     `.SS ${escapeTroff(name)}`,
-    `.B ${escapeTroff(`raftline ${usage}`)}`,
+    ...usageForms(command).flatMap(form => [`.B ${escapeTroff(form)}`, '.br']),
     '.PP',
-    escapeTroff(
-      `${about[0]?.toUpperCase()}${about.slice(1)}.${aliases.length > 0 ? ` Aliases: ${aliases.join(', ')}.` : ''}`,
-    ),
-    ...(details === '' ? [] : formatParagraphs(details)),
+    escapeTroff(summaryOf(command)),
+    ...formatParagraphs(details),
+    ...formatParagraphs(examples.join('\n').replace(/^/gm, '  ')),
     // Shared options are described only once.
     ...formatFlags(Object.entries(flags).filter(([flag, spec]) => getOwn<Flag>(CLIENT_FLAGS, flag) !== spec)),
   ];
@@ -80,5 +80,7 @@ export function manPage(commands: readonly Command[]): string {
     ...ENV_VARIABLES.flatMap(([names, about]) => ['.TP', `.B ${names}`, about]),
     '.SH EXIT STATUS',
     ...EXIT_STATUS_HELP.flatMap(([status, about]) => ['.TP', `.B ${status}`, about]),
+    '.SH SEE ALSO',
+    escapeTroff('docs/reference/cli.md in the raftline package has the detailed rules of each command.'),
   ].join('\n');
 }

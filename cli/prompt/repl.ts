@@ -17,14 +17,12 @@ export const repl = defineCommand({
   name: 'repl',
   about: 'opens an interactive prompt',
   usage: 'repl',
-  details: `Accepts the client commands and raw protocol requests. At a terminal, Tab completes commands and keys, and a JSON object or array
-needs no quotes. With piped input, it executes each line and exits with the status of the last one.
+  details: `The prompt accepts the client commands and raw protocol requests. With piped input, repl runs each
+line, and exits with the status of the last one.
 
-A line may have its own --address or --timeout, and its own --user if RAFTLINE_PASSWORD or RAFTLINE_PASSWORD_FILE has that
-user's password. The TLS options are fixed when the prompt starts.
-
-  raftline repl --address 127.0.0.1:7001,127.0.0.1:7002
-  printf 'set /a 1\\nget /a\\n' | raftline repl`,
+A line may have its own --address or --timeout. It may also have its own --user, if RAFTLINE_PASSWORD or
+RAFTLINE_PASSWORD_FILE has that user's password.`,
+  examples: ["printf 'set /a 1\\nget /a\\n' | raftline repl"],
   flags: CONNECTION_FLAGS,
   arity: [0, 0],
   async run(invocation) {

@@ -49,21 +49,6 @@ export const PLAN_FLAGS = {
   json: { type: 'boolean', about: 'print a JSON object for each difference, and one with the new revision' },
 } satisfies Flags;
 
-export const PLAN_HELP = `The command shows the diff, asks for confirmation at a terminal, and commits all keys in one revision. If the target has changed since the diff, or --diff-id differs, nothing is written and the exit status is 1. A change of more than about 1 MB is rejected. Keys with a
-lease are left alone. Without a trailing slash, /a means that key and all keys under it.
-
-A key that matches --exclude is neither written nor removed, and changing it is not a conflict. Patterns are relative to the prefix. * stands
-for any characters, including slashes, and a pattern also covers the keys below it. A JSON value is left alone as a whole if an
-excluded member of it would change. That causes a warning, as does a pattern that matches nothing. A pattern such as db.host that
-matches no key as it is written stands for db/host.
-
-Unless you pass --include-encrypted, a promotion leaves encrypted and sensitive keys alone. So does a rollback with an encrypted key
-that has changed, and it stops if a revision wrote that key together with one that would go back. Writing an encrypted key needs
---identity, except for a rollback with unchanged recipients. A promotion never changes the keys that the policy of its target pins.
-A warning names the secrets and pinned keys that the target lacks.
-
---dry-run also checks schemas and quotas, and prints the id of the diff on standard error. The id does not reveal sensitive values.`;
-
 export function planOptionsOf(
   command: string,
   invocation: Invocation<typeof PLAN_FLAGS>,
@@ -108,7 +93,7 @@ export async function applyPlan(
   for (const pattern of plan.unmatchedPatterns)
     printError(`${command}: warning: --exclude ${JSON.stringify(pattern)} matches no key in ${names}`);
   const leftAlone = describeLeftAlone(plan, target);
-  // After a promotion, that flag would overwrite the secrets of the target with those of another environment.
+  // Suggest `--include-encrypted` only for a rollback. In a promotion, it would overwrite the secrets of the target.
   const hint = command === 'rollback' ? '; --include-encrypted restores secrets too' : '';
   if (leftAlone !== undefined) printNote(invocation, `${command}: ${leftAlone}${hint}`);
   findingPrinter(command)(findings);
@@ -149,7 +134,7 @@ export function reportChangedDiff(command: string, invocation: Invocation<typeof
   return reportNoResult(invocation, `${command}: ${problem}; review it again with --dry-run`);
 }
 
-/** The secrets and pinned keys that differ between environments are routine, and so cause no warning. */
+/** Describes the secrets and pinned keys that a plan skips. They usually differ, so this is a note and not a warning. */
 export function describeLeftAlone(
   { encrypted = [], sensitive = [], pinned = [] }: ReviewablePlan,
   target: string,

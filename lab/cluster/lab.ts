@@ -1,5 +1,5 @@
 import { defineCommand, type Flags, type Invocation, UsageError } from '../../cli/program/command-spec.ts';
-import { FIRST_STAGE_WITH_DATA, STAGE_CHOICES, STAGES } from '../../server/stages/stages.ts';
+import { FIRST_STAGE_WITH_DATA, STAGE_CHOICES } from '../../server/stages/stages.ts';
 import { OPS } from '../../src/wire/ops.ts';
 import { defaultClusterSize } from './cluster.ts';
 import { checkSettings, DEFAULT_FIRST_PORT, type LabSettings } from './lab-settings.ts';
@@ -29,18 +29,12 @@ export const lab = defineCommand({
   name: 'lab',
   about: 'runs a local cluster of real processes, with a prompt for requests and faults',
   usage: 'lab [STAGE] [--nodes N] [--data DIR] [--secure]',
-  details: `Starts the nodes, prints their addresses, and takes commands: help lists them. Without a terminal it takes the same
-commands from standard input, one per line; if the input ends without quit, it runs until SIGTERM or Ctrl-C. Nothing is left
-running afterwards. At a terminal, it also narrates each election and each write in a few lines.
-
-With --data, the next run resumes the cluster with the size and the ports with which it was created.
-
-  raftline lab
-  raftline lab ${STAGES.at(-1)?.number} --nodes 3
-  raftline lab --secure
-  printf 'set /a 1\\nget /a\\nquit\\n' | raftline lab 0
+  details: `Starts the nodes, prints their addresses, and takes commands, which help lists. Without a
+terminal, it reads them from standard input, and runs until quit, SIGTERM or Ctrl-C. With --data, the next run
+resumes the same cluster.
 
 STAGE is a number or a name: ${STAGE_CHOICES}.`,
+  examples: ['raftline lab 6 --nodes 3', "printf 'set /a 1\\nget /a\\nquit\\n' | raftline lab 0"],
   flags: LAB_FLAGS,
   arity: [0, 1],
   run,

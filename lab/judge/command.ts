@@ -22,7 +22,7 @@ import { copyStarter, STARTERS } from './starters.ts';
 import { renderTimeline } from './timeline.ts';
 
 const GUIDE = 'docs/guides/build-your-own.md';
-const USAGE = 'judge STAGE [--check NAME] [--seed N] [--repeat N] [--json] -- PROGRAM [ARG…]';
+const USAGE = 'judge STAGE [OPTIONS] -- PROGRAM [ARG…]';
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 const PROGRESS_INTERVAL_MS = 15_000;
 
@@ -70,16 +70,14 @@ export const judge = defineCommand({
   name: 'judge',
   about: 'tests your own Raft, in any language, against the checks of a stage',
   usage: USAGE,
-  details: `Starts PROGRAM as a cluster of processes, injects faults, and runs the checks of all stages up to STAGE. It stops at the
-first failure, explains it, and keeps the nodes' data and an HTML timeline in a temporary directory. The exit status is 0 if all
-checks pass, and 1 if one fails. ${GUIDE} in the package specifies what PROGRAM must do.
-
-  raftline judge --starter python my-raft
-  raftline judge 0 -- python3 my-raft/server.py
-  raftline judge 6 --list
-  raftline judge 6 --check figure-8 --seed 7 -- ./my-server
-  raftline judge 8 --repeat 10 --soak 1m -- ./my-server
-  raftline judge 6 -- raftline serve --stage 5`,
+  details: `Starts PROGRAM as a cluster of processes, injects faults, and runs the checks of all stages up to
+STAGE. At the first failure, it explains what happened, and exits with 1. ${GUIDE} specifies what PROGRAM must
+do.`,
+  examples: [
+    'raftline judge --starter python my-raft',
+    'raftline judge 0 -- python3 my-raft/server.py',
+    'raftline judge 6 --check figure-8 --seed 7 -- ./my-server',
+  ],
   flags: JUDGE_FLAGS,
   arity: [0, 1],
   takesCommand: true,
@@ -169,7 +167,7 @@ async function judgeOnce(plan: Plan, isVerbose: boolean): Promise<Outcome | Node
   const directory = mkdtempSync(join(tmpdir(), 'raftline-judge-'));
   const startedAt = performance.now();
   let report: FailureReport | undefined;
-  /** Results are printed in order, so the first of these holds up the others. */
+  /** The checks whose results are not printed yet. Results are printed in order, so the first check delays the rest. */
   const unreported = new Map<Check, Recording>();
   // A check that waits for a timeout prints nothing, which on a busy machine looks like a hang.
   const printProgress = () => {

@@ -1,12 +1,13 @@
 import { join } from 'node:path';
 import { expect } from 'chai';
+import { get, set } from '../../cli/commands/keys/keys.ts';
 import { CLIENT_FLAGS, type Command, MESSAGE_FLAG } from '../../cli/program/command-spec.ts';
 import { Client } from '../../client/client.ts';
 import * as limits from '../../src/wire/limits.ts';
 import { cliPage } from '../../tools/docs/cli.ts';
 import { abridge, clientApiPage } from '../../tools/docs/client-api.ts';
 import { limitsPage } from '../../tools/docs/limits.ts';
-import { helpBlocks, table } from '../../tools/docs/markdown.ts';
+import { helpBlocks, helpText, sectionsOf, table } from '../../tools/docs/markdown.ts';
 import { slow } from '../shared/long.ts';
 
 describe('the reference generator', () => {
@@ -55,36 +56,43 @@ describe('the reference generator', () => {
 }`);
   });
 
-  it('the command reference prints a shared option or paragraph once, and refers to it from each command', () => {
+  it('the command reference prints a shared option once, and refers to it from each command', () => {
     const { quiet: _, ...flagsWithoutQuiet } = CLIENT_FLAGS;
     const commands = [CLIENT_FLAGS, CLIENT_FLAGS, flagsWithoutQuiet].map(
       (flags, index): Command => ({
         name: `c${index}`,
         about: 'writes',
         usage: `c${index}`,
-        details: 'Commits in one revision.',
+        examples: [`raftline c${index}`],
         flags: { ...flags, ...MESSAGE_FLAG },
         arity: [0, 0],
         run: async () => 0,
       }),
     );
-    const text = cliPage(commands).join('\n');
+    const text = cliPage(commands, new Map()).join('\n');
     const count = (part: string) => text.split(part).length - 1;
     expect({
       commonRows: count('`--tls-ca FILE`'),
       sharedRows: count('`--message TEXT`'),
       optionReferences: count('(#shared-options): `--message`.'),
-      paragraphs: count('Commits in one revision.'),
-      paragraphReferences: count('The rules of [`c0`](#c0) apply too.'),
       exceptions: count('It does not take `--quiet`.'),
     }).to.deep.equal({
       commonRows: 1,
       sharedRows: 1,
       optionReferences: 3,
-      paragraphs: 1,
-      paragraphReferences: 2,
       exceptions: 1,
     });
+  });
+
+  it("a section of rules replaces a command's details, and its links are adjusted to the reference", () => {
+    const rules = sectionsOf('# Rules\n\n### get\n\nSee [this](../../docs/guides/a.md#b).\n', 'tools/docs');
+    const text = cliPage([{ ...get, details: 'Reads.' }, { ...set, details: 'Writes.' }], rules).join('\n');
+    expect(text).to.include('\nSee [this](../guides/a.md#b).\n').and.include('\nWrites.\n');
+    expect(text).not.to.include('Reads.');
+  });
+
+  it('a section of rules for an unknown command is an error', () => {
+    expect(() => cliPage([get], new Map([['gte', 'Reads.']]))).to.throw('"gte", which is not a command');
   });
 
   slow.it('the limits reference has every limit, in its unit and without the remarks for maintainers', () => {
@@ -104,6 +112,12 @@ describe('the reference generator', () => {
       '```\nraftline import *\n```',
       'Done.',
     ]);
+  });
+
+  it('an option in help text becomes code, and the path of a page becomes a link', () => {
+    expect(helpText('Pass --dry-run, or see docs/guides/a.md.')).to.equal(
+      'Pass `--dry-run`, or see [a.md](../guides/a.md).',
+    );
   });
 
   it('a pipe in a table cell does not start a new column', () => {

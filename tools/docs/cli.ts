@@ -1,9 +1,12 @@
-/** The references of the command line and of the server flags, from the same definitions as `--help`. */
+/** The references of the command line and of the server flags, from the definitions of `--help` and cli-rules.md. */
 import { flagPlaceholder } from '../../cli/program/arguments.ts';
-import { ALIASES, CLIENT_FLAGS, type Command, type Flags } from '../../cli/program/command-spec.ts';
+import { CLIENT_FLAGS, type Command, type Flags, usageForms } from '../../cli/program/command-spec.ts';
 import { EXIT_STATUS_HELP } from '../../cli/program/exit-status.ts';
-import { groupCommands } from '../../cli/program/help.ts';
-import { code, codeBlock, escapeText, helpBlocks, table } from './markdown.ts';
+import { groupCommands, summaryOf } from '../../cli/program/help.ts';
+import { code, codeBlock, escapeText, helpBlocks, helpText, table } from './markdown.ts';
+
+/** Markdown by command name. In the reference, it takes the place of the command's `details`. */
+type Rules = ReadonlyMap<string, string>;
 
 interface Option {
   readonly name: string;
@@ -26,15 +29,15 @@ const hasName = (options: readonly Option[], { name }: Option) => options.some(o
 const isClient = ({ flags }: Command) => optionsOf(flags).some(option => hasOption(COMMON_OPTIONS, option));
 const formatNames = (items: readonly { readonly name: string }[]) =>
   items.map(({ name }) => code(name)).join(', ');
-const synopsis = ({ usage }: Command) => codeBlock(`raftline ${usage}`);
+const synopsis = (command: Command) => codeBlock(usageForms(command).join('\n'));
 
 const optionTable = (options: readonly Option[]) =>
   table(
     ['option', 'description'],
-    options.map(({ syntax, about }) => [code(syntax), escapeText(about)]),
+    options.map(({ syntax, about }) => [code(syntax), helpText(about)]),
   );
 
-/** The options that several commands describe alike. A name occurs once, so that a section can refer to it. */
+/** The options that several commands describe alike. Sections refer to them by name, so each name is listed once. */
 function findSharedOptions(commands: readonly Command[]): Option[] {
   const optionLists = commands.map(({ flags }) => optionsOf(flags));
   const shared: Option[] = [];
@@ -56,35 +59,36 @@ function optionBlocks(command: Command, sharedOptions: readonly Option[]): strin
   return blocks;
 }
 
-/** The help text. A link takes the place of the paragraphs that an earlier command has too. */
-function detailBlocks({ details = '' }: Command, earlier: readonly Command[]): string[] {
-  const blocks = helpBlocks(details).map(block => {
-    const home = earlier.find(other => helpBlocks(other.details ?? '').includes(block));
-    return home === undefined ? block : `The rules of [${code(home.name)}](#${home.name}) apply too.`;
-  });
-  return [...new Set(blocks)];
+/** What both pages say about a command before its options. */
+function descriptionBlocks(command: Command, rules: Rules): string[] {
+  const section = rules.get(command.name);
+  return [
+    codeBlock(command.examples.join('\n')),
+    ...(section === undefined ? helpBlocks(command.details ?? '') : [section]),
+  ];
 }
 
-function commandSection(
-  command: Command,
-  earlier: readonly Command[],
-  sharedOptions: readonly Option[],
-): string[] {
-  const { name, about } = command;
-  const aliases = [...ALIASES].filter(([, target]) => target === name).map(([alias]) => code(alias));
-  const summary = escapeText(`${about.charAt(0).toUpperCase()}${about.slice(1)}.`);
-  const blocks = [`### ${name}`, synopsis(command), summary];
-  if (aliases.length > 0) blocks.push(`Aliases: ${aliases.join(', ')}.`);
-  if (name === 'serve') return [...blocks, 'See [Server flags](server-flags.md).'];
-  return [...blocks, ...detailBlocks(command, earlier), ...optionBlocks(command, sharedOptions)];
+function commandSection(command: Command, rules: Rules, sharedOptions: readonly Option[]): string[] {
+  const heading = `### ${command.name}`;
+  const summary = helpText(summaryOf(command));
+  if (command.name === 'serve') return [heading, `${summary} See [Server flags](server-flags.md).`];
+  return [
+    heading,
+    synopsis(command),
+    summary,
+    ...descriptionBlocks(command, rules),
+    ...optionBlocks(command, sharedOptions),
+  ];
 }
 
-export function cliPage(commands: readonly Command[]): string[] {
+export function cliPage(commands: readonly Command[], rules: Rules): string[] {
+  const unknown = [...rules.keys()].find(heading => !commands.some(({ name }) => name === heading));
+  if (unknown !== undefined) throw new Error(`cli-rules.md has a section "${unknown}", which is not a command`);
   const sorted = commands.toSorted((a, b) => (a.name < b.name ? -1 : 1));
   const sharedOptions = findSharedOptions(sorted);
   return [
     '# Command-line reference',
-    '`raftline COMMAND --help` prints the text of one command, with all its options. [Conventions](cli-conventions.md) has the rules that commands share, and the [guide](../guides/command-line.md) has common tasks.',
+    '`raftline COMMAND --help` prints a summary of one command, with all its options. [Conventions](cli-conventions.md) has the rules that commands share.',
     table(
       ['topic', 'commands'],
       groupCommands(commands).map(([title, members]) => [
@@ -93,10 +97,10 @@ export function cliPage(commands: readonly Command[]): string[] {
       ]),
     ),
     '## Common options',
-    `All commands take these, except ${formatNames(sorted.filter(command => !isClient(command)))}. The section of a command says where it differs.`,
+    `All commands take these options, except ${formatNames(sorted.filter(command => !isClient(command)))}.`,
     optionTable(COMMON_OPTIONS),
     '## Shared options',
-    'A command takes those that its section names.',
+    "A command takes one of these options only if the command's section names it.",
     optionTable(sharedOptions),
     '## Exit status',
     table(
@@ -104,16 +108,16 @@ export function cliPage(commands: readonly Command[]): string[] {
       EXIT_STATUS_HELP.map(row => row.map(escapeText)),
     ),
     '## Commands',
-    ...sorted.flatMap((command, index) => commandSection(command, sorted.slice(0, index), sharedOptions)),
+    ...sorted.flatMap(command => commandSection(command, rules, sharedOptions)),
   ];
 }
 
-export function serverFlagsPage(serve: Command): string[] {
+export function serverFlagsPage(serve: Command, rules: Rules): string[] {
   return [
     '# Server flags',
     'The flags of `raftline serve`. [Configuration](../guides/configuration.md) describes the configuration file.',
     synopsis(serve),
-    ...helpBlocks(serve.details ?? ''),
+    ...descriptionBlocks(serve, rules),
     '## Flags',
     optionTable(optionsOf(serve.flags)),
   ];

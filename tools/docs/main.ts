@@ -11,6 +11,7 @@ import { cliPage, serverFlagsPage } from './cli.ts';
 import { clientApiPage } from './client-api.ts';
 import { withExcerpts } from './excerpts.ts';
 import { limitsPage } from './limits.ts';
+import { sectionsOf } from './markdown.ts';
 import { metricsPage } from './metrics.ts';
 
 const ROOT = join(import.meta.dirname, '../../');
@@ -23,9 +24,11 @@ if (args.length > Number(isCheck)) {
   process.exit(2);
 }
 
+const rules = sectionsOf(readFileSync(join(ROOT, 'tools/docs/cli-rules.md'), 'utf8'), 'tools/docs');
+
 const pages = {
-  'docs/reference/cli.md': cliPage(await loadAllCommands(STANDALONE_COMMANDS)),
-  'docs/reference/server-flags.md': serverFlagsPage(serve),
+  'docs/reference/cli.md': cliPage(await loadAllCommands(STANDALONE_COMMANDS), rules),
+  'docs/reference/server-flags.md': serverFlagsPage(serve, rules),
   'docs/reference/client-api.md': clientApiPage(join(ROOT, 'dist', 'client')),
   'docs/reference/metrics.md': metricsPage(),
   'docs/reference/limits.md': limitsPage(),

@@ -1,4 +1,5 @@
 /** Markdown formatting. A page is a list of blocks, which the caller joins with blank lines. */
+import { posix } from 'node:path';
 
 export const code = (text: string): string => `\`${text}\``;
 
@@ -13,15 +14,35 @@ export function table(header: readonly string[], rows: readonly (readonly string
 /** Escapes plain text, such as a help message, so that Markdown shows it literally. */
 export const escapeText = (text: string): string => text.replace(/[\\*<[]|(?<!\w)_|_(?!\w)/g, '\\$&');
 
-/** Help names a reference page by its path in the package. The generated pages lie beside it. */
-const linkPages = (text: string): string => text.replace(/docs\/reference\/([\w-]+\.md)/g, '[$1]($1)');
+/** Converts a path from the repository's root into a link target for the generated pages. */
+const fromReference = (path: string): string => posix.relative('docs/reference', path);
+
+/** Converts a sentence of help text. An option becomes code, and the path of a page becomes a link. */
+export function helpText(text: string): string {
+  return escapeText(text)
+    .replace(/(?<![\w-])--[a-z][\w…-]*/g, code)
+    .replace(/docs\/[\w/-]+\.md/g, path => `[${posix.basename(path)}](${fromReference(path)})`);
+}
 
 /** Converts help text to blocks: runs of indented lines are examples, and the rest is prose. */
 export function helpBlocks(text: string): string[] {
   const runs = text.match(/^ .*(?:\n .*)*|^\S.*(?:\n\S.*)*/gm) ?? [];
   return runs.map(run =>
-    run.startsWith(' ')
-      ? codeBlock(run.replace(/^ {2}/gm, ''))
-      : linkPages(escapeText(run.replaceAll('\n', ' '))),
+    run.startsWith(' ') ? codeBlock(run.replace(/^ {2}/gm, '')) : helpText(run.replaceAll('\n', ' ')),
+  );
+}
+
+/**
+ * The text under each `###` heading of a Markdown file in `directory`, by heading. Relative links are adjusted, so that
+ * they work both in that file and in the generated pages.
+ */
+export function sectionsOf(markdown: string, directory: string): Map<string, string> {
+  const adjusted = markdown.replace(/(?<=\]\()\.[^)]*/g, path => fromReference(posix.join(directory, path)));
+  const [, ...sections] = adjusted.split(/^### /m);
+  return new Map(
+    sections.map(section => {
+      const [heading = '', ...lines] = section.split('\n');
+      return [heading, lines.join('\n').trim()];
+    }),
   );
 }

@@ -26,13 +26,12 @@ export const user = commandGroup(
     name: 'user',
     about: 'creates, changes or removes a user',
     usage: 'user set NAME [--roles R[,R…]] [--all] | user remove NAME',
-    details: `Prompts for the password, or reads the first line of standard input. A new user without one can log in only with a client
-certificate. --roles and --all replace the previous permissions, and with them an empty password leaves the current one unchanged.
-Removing a user revokes access immediately, and changing a password does so for clients that logged in with the old one.
+    details: `"user set" prompts for the password, or reads the first line of standard input. A new user
+without a password can log in only with a client certificate. --roles and --all replace the user's previous
+permissions.
 
-  raftline user set me --all
-  raftline user set app --roles web < password
-  raftline user set app --roles web,jobs --no-password`,
+Removing a user or changing a password ends the earlier logins at once.`,
+    examples: ['raftline user set me --all', 'raftline user set app --roles web < password'],
     flags: {
       roles: { type: 'string', value: 'R[,R…]', about: 'the roles of the user' },
       all: ALL_FLAG,
@@ -83,7 +82,7 @@ const ROLE_FLAGS = {
   cluster: { type: 'boolean', about: 'allow managing nodes and membership' },
   backup: { type: 'boolean', about: 'allow backups, which contain all keys and password hashes' },
   all: ALL_FLAG,
-  yes: { type: 'boolean', about: 'accept any prefix that ends in a letter or digit' },
+  yes: { type: 'boolean', about: 'accept a prefix such as /app, which also covers /app-admin/' },
   'max-keys': {
     type: 'string',
     value: 'N',
@@ -104,21 +103,16 @@ export const role = commandGroup(
   {
     name: 'role',
     about: 'sets the permissions and quotas of a role, or removes it',
-    usage:
-      'role set NAME [--read P[,P…]] [--write P[,P…]] [--cluster] [--backup] [--all] [--max-… N] [--yes] | role remove NAME',
-    details: `Permissions apply to key prefixes: /app/ covers all keys under it, and '' covers every key. Write permission implies read
-permission. Each "role set" that gives permissions replaces all previous ones. A prefix such as /app also covers /app-admin/, so it
-needs --yes, unless it is a stored key and matches no longer name.
+    usage: 'role set NAME [OPTIONS] | role remove NAME',
+    details: `Permissions apply to key prefixes: /app/ covers all keys under it, and '' covers every key. Each
+"role set" that gives permissions replaces all previous ones.
 
-The --max-… options set quotas for each user with the role. A quota stays
-until it is changed, or removed with "none". Setting only quotas leaves the permissions unchanged. PROTOCOL.md says how usage
-is counted.
-
-  raftline role set web --read /app/ --write /app/web/,/locks/web/
-  raftline role set web --max-keys 1000 --max-bytes 10M --max-leases 10
-  raftline role set web --max-watches 100 --max-rate none
-  raftline role set operator --cluster
-  raftline role set nightly --backup`,
+The --max-… options set quotas for each user with the role. A quota stays until you change it, or set it to
+none. Setting only quotas leaves the permissions unchanged.`,
+    examples: [
+      'raftline role set web --read /app/ --write /app/web/,/locks/web/',
+      'raftline role set web --max-bytes 10M --max-rate none',
+    ],
     flags: ROLE_FLAGS,
     arity: [2, 2],
   },
@@ -212,7 +206,10 @@ function parsePrefixes(flag: 'read' | 'write', text: string | undefined): string
   return prefixes;
 }
 
-/** A permission is a plain prefix, so `/app` also grants `/app-admin/`. That is harmless only if it names one key. */
+/**
+ * A permission is a plain prefix, so `/app` also grants `/app-admin/`. Such a prefix is accepted only if it is a stored
+ * key, and no longer name begins with it.
+ */
 async function checkGrantedName(client: Client, prefix: string): Promise<void> {
   if (!endsWithName(prefix)) return;
   const longer = await findLongerName(client, prefix);
@@ -227,11 +224,9 @@ export const access = commandGroup(
     name: 'access',
     about: 'turns access control on or off',
     usage: 'access on | access off',
-    details: `Turning it on requires a user with --all, who can turn it off again. While access control is on, every request requires a login.
-
-  raftline user set me --all
-  raftline access on
-  raftline --user me status`,
+    details: `While access control is on, requests require a login. To turn it on, first create a user with
+--all, who can turn it off again.`,
+    examples: ['raftline user set me --all', 'raftline access on'],
     arity: [1, 1],
   },
   {
@@ -253,8 +248,8 @@ export const users = clientCommand({
   name: 'users',
   about: 'lists the users and their roles',
   usage: 'users [--usage]',
-  details: `In --usage, as in quotas, a key counts for the user who wrote it last.`,
-  flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions of each user' } },
+  examples: ['raftline users --usage'],
+  flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions that count towards quotas' } },
   async perform(invocation, context) {
     const fields = invocation.flags.usage ? { usage: true } : {};
     const pages = pagesOf(context, 'users', 'after', fields);
@@ -275,6 +270,7 @@ export const roles = clientCommand({
   name: 'roles',
   about: 'lists the roles and what they allow',
   usage: 'roles',
+  examples: ['raftline roles'],
   async perform(_invocation, context) {
     for await (const page of pagesOf(context, 'roles', 'after', {})) {
       for (const { limits, ...permissions } of context.isJson ? [] : page.roles) {
@@ -290,6 +286,7 @@ export const whoami = clientCommand({
   name: 'whoami',
   about: 'shows the current user and its permissions',
   usage: 'whoami',
+  examples: ['raftline whoami --user ann'],
   async perform(invocation, context) {
     const reply = await sendRequest(context, 'whoami', {});
     if (invocation.flags.json) return 0;

@@ -33,17 +33,15 @@ const CERTS_FLAGS = {
 export const certs = defineCommand({
   name: 'certs',
   about: 'creates and renews the TLS certificates of a cluster',
-  usage: 'certs DIR --nodes n1=10.0.0.1:7001,… [--user NAME] [--days N]',
-  details: `Creates a certificate authority (ca.crt, ca.key), and a certificate with its key for each node (n1.crt, n1.key) and for
-a first user (admin.crt, admin.key). Then prints the commands that start the nodes. Keep ca.key secret: anyone who has it can create certificates for nodes and users.
+  usage: 'certs DIR [--nodes n1=…,n2=…] [--user NAME] [--days N]',
+  details: `The first run creates a certificate authority, and a certificate for each node and for one user.
+Keep ca.key secret, because it can sign certificates for any node or user.
 
-Run it again with the same DIR to renew certificates, or to add a node or a user. The same authority signs the new
-certificates. Running nodes load changed files by themselves.
-
-  raftline certs ./certs --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001,n3=10.0.0.3:7001
-  raftline certs ./certs --nodes n4=10.0.0.4:7001        adds a node
-  raftline certs ./certs --user app                      adds a user
-  raftline certs ./certs                                 renews all certificates`,
+Run certs again with the same DIR to add a node or a user, or without options to renew all certificates.`,
+  examples: [
+    'raftline certs ./certs --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001',
+    'raftline certs ./certs --user app',
+  ],
   flags: CERTS_FLAGS,
   arity: [1, 1],
   async run(invocation) {

@@ -17,12 +17,9 @@ export const resetUser = defineCommand({
   name: 'reset-user',
   about: 'restores administrator access when the password is lost',
   usage: 'reset-user NAME --data DIR',
-  details: `Run this on a node's machine, as the owner of its data directory. It prompts for a password, or reads the first line of standard
-input. When the node restarts, it creates the user cluster-wide, with all permissions. Access control stays on, and other users are
-not affected.
-
-  raftline reset-user me --data /var/lib/raftline
-  systemctl restart raftline`,
+  details: `Run this as the owner of a node's data directory, and enter a new password. When you restart that
+node, it creates the user in the whole cluster, with all permissions. Other users are not affected.`,
+  examples: ['raftline reset-user me --data /var/lib/raftline'],
   flags: { data: { type: 'string', value: 'DIR', about: 'the data directory of any member' } },
   arity: [1, 1],
   async run({ args: [name], flags: { data } }) {

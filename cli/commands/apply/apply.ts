@@ -37,23 +37,15 @@ export const apply = clientCommand({
   name: 'apply',
   hasSession: true,
   about: 'makes prefixes and their policies equal to the files of raftline.yaml',
-  usage:
-    'apply [PREFIX…] [--file FILE] [--check | --dry-run] [--diff-id ID] [--strict] [--overwrite] [--ignore-history] [--prune] [-m TEXT] [--yes]',
-  details: `raftline.yaml names a file for each layer, as docs/reference/apply.md describes. Without a PREFIX, all layers are
-applied.
+  usage: 'apply [PREFIX…] [--check | --dry-run] [OPTIONS]',
+  details: `raftline.yaml names a file for each layer. apply shows the diff, asks for confirmation at a
+terminal, and commits all data in one revision. It removes the keys that a file lacks. Without a PREFIX, it
+applies all layers.
 
-The command shows the members that differ, asks for confirmation at a terminal, and commits all data in one revision. It removes
-the keys that a file lacks, and needs no secret key.
-
-It writes nothing and exits with 2 if a file has a problem, and with 1 if it would undo a change that the files lack. If
-that change was made in the store, put it into the file, or pass --overwrite. If it was applied from files that this checkout has
-not seen, pull them, or pass --ignore-history. This check reads the git history, so a CI job must fetch it.
-
-docs/guides/security.md lists the permissions that it needs.
-
-  raftline apply --check
-  raftline apply --dry-run
-  raftline apply /staging/ -m 'pull request 12'`,
+apply stops if it would undo somebody's change. If that change was made in the store, put it into the file, or
+pass --overwrite. If it was applied from commits that this checkout lacks, pull them, or pass
+--ignore-history.`,
+  examples: ['raftline apply --dry-run', "raftline apply /staging/ -m 'pull request 12'"],
   flags: APPLY_FLAGS,
   arity: [0, Number.POSITIVE_INFINITY],
   contactsNode: ({ flags }) => !flags.check,
@@ -75,7 +67,7 @@ docs/guides/security.md lists the permissions that it needs.
     }
     const { client } = context;
     const search = selectRemovedLayers(invocation, client, manifest);
-    // It is awaited later, unless the run fails before.
+    // Prevent an unhandled rejection if the run fails before it awaits the search.
     search.catch(() => {});
     // Without --prune, the search for removed layers only warns, so the comparison need not wait for it.
     const layers = flags.prune ? [...wanted, ...(await search)] : wanted;
@@ -101,7 +93,7 @@ async function reconcile(invocation: ApplyInvocation, client: Client, input: Run
     if (plans === undefined) return 1;
     const status = await carryOut(invocation, client, plans).catch(ignoring('CONFLICT'));
     if (status !== undefined) return status;
-    // Jobs that change nothing may race to move a record forward, so the loser compares once more.
+    // Two jobs that change no data may both update a layer's record. The job that loses the race compares once more.
     if (attempt > 1 || plans.some(changesLayer))
       rejectRequest(
         'CONFLICT',
@@ -145,7 +137,7 @@ async function checkMaySetPolicies({ flags }: ApplyInvocation, client: Client, p
   const prefixes = plans.filter(changesPolicy).map(({ layer }) => layer.prefix);
   if (prefixes.length === 0) return;
   const { access, all, user } = await sendRequest({ client }, 'whoami', {});
-  // The user of a dry run is seldom the one who will apply it. A failure would block every review of a policy.
+  // A dry run only warns, because its user is usually a reviewer, and an administrator applies the change later.
   if (access && flags['dry-run'])
     warn(`this changes the policy of ${prefixes.join(', ')}, so only an administrator can apply it`);
   else if (access && !all)

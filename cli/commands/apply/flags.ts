@@ -16,7 +16,7 @@ export const APPLY_FLAGS = {
   },
   prune: {
     type: 'boolean',
-    about: 'remove the keys, policy and record of the layers that have left a manifest with a name',
+    about: 'remove the layers that a named manifest no longer lists',
   },
   ...REVIEW_FLAGS,
   json: {

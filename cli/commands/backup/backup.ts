@@ -30,21 +30,13 @@ export const backup = defineCommand({
   name: 'backup',
   about: 'saves a consistent snapshot of the whole store to a file',
   usage: 'backup FILE | backup --check FILE',
-  details: `The first reachable node streams the backup while it keeps serving requests. The backup contains every write that was
-acknowledged before it started. The file appears under its name only once it is complete and synced to disk, and is compressed if
-the name ends with .gz. With -, the backup goes to standard output, and is complete only if the exit status is 0. Use raftline
-restore to create a cluster from it.
+  details: `The backup contains every write that was acknowledged before it started. It is compressed if FILE
+ends with .gz. With -, it goes to standard output, and is complete only if the exit status is 0.
 
-If FILE is a backup of another cluster, from which this one was not restored or recovered, it stays. The new backup is written
-beside it, with the cluster's origin in its name, and the exit status is 1.
-
---check verifies every record without contacting a node. If the file is corrupt, the error gives the position, and the exit
-status is 2. The check needs about as much memory as a node.
-
-  raftline backup "backup-$(date +%F).ndjson.gz"
-  raftline backup - | ssh archive 'cat > backup.ndjson'`,
+Use raftline restore to create a cluster from a backup.`,
+  examples: ['raftline backup all.ndjson.gz', 'raftline backup --check all.ndjson.gz'],
   flags: {
-    check: { type: 'boolean', about: 'verify a backup file and print a summary' },
+    check: { type: 'boolean', about: 'verify a backup file, which needs about as much memory as a node' },
     ...CONNECTION_FLAGS,
     timeout: {
       type: 'milliseconds',

@@ -28,16 +28,15 @@ const RESTORE_FLAGS = {
 export const restore = defineCommand({
   name: 'restore',
   about: 'creates the data directory of a new cluster from a backup',
-  usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=… [--above-rev REV]',
-  details: `Run this for each member, with the same file and options, apart from --id. A backup may have retired passwords, so first read
-docs/guides/backup-and-restore.md. The new cluster has the keys and leases of the backup but a new id, so nodes of the old cluster cannot connect to
-it by mistake. The whole file is verified before anything is written. It may be gzip-compressed; - reads standard input.
+  usage: 'restore FILE|- --data DIR --id n1 --nodes n1=…,n2=… [OPTIONS]',
+  details: `Run this for each member, with the same file and the same --nodes. The whole file is verified
+before anything is written.
 
-Revisions keep increasing, and so do fencing tokens. Watches restart from the current keys. "Cluster identity" in PROTOCOL.md
-has the rules for leases and sessions.
-
-  raftline restore backup.ndjson --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001
-  raftline serve --data data/n1 --id n1 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001`,
+A restore brings back retired passwords and removed users, so first read docs/guides/backup-and-restore.md.`,
+  examples: [
+    `raftline restore all.ndjson.gz --data ./n1 --id n1 \\
+  --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001,n3=10.0.0.3:7001`,
+  ],
   flags: RESTORE_FLAGS,
   arity: [1, 1],
   async run(invocation) {

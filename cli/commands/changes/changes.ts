@@ -21,23 +21,19 @@ export const changes = clientCommand({
   name: 'changes',
   about: 'prints the audit log: what changed, when, and by whom',
   usage: 'changes [[only:]PREFIX] [--since TIME | --from REV] [--reveal]',
-  details: `Reads the environment: for a layer, the changes of its bases are included unless the layer overrode them. With only:PREFIX, they are left out.
+  details: `Prints one line per change under PREFIX, oldest first, and exits with 1 if there are none. Nodes
+retain only recent history, and a warning says if earlier changes are gone.
 
-Prints one line per change under PREFIX, oldest first: time, user, revision, "set" or "remove", key, value, previous value and
-message. Piped output is tab-separated. The user is empty if the client was not logged in or a lease expired. Users with all
-permissions also see changes of permissions and policies, and failed logins, whatever the PREFIX.
-
-Nodes retain only
-recent history (see raftline serve --help), and a warning is printed if earlier changes were compacted. Exits with 1 if there are
-no changes.
-
-  raftline changes /app/ --since yesterday
-  raftline changes --since 2h --json | jq 'select(.user == "ann")'
-  raftline export /app/ --at 18:00     all keys as they were then`,
+changes reads the environment: for a layer, it includes the changes that the layer inherits from its bases.
+Write only:PREFIX to leave those out.`,
+  examples: [
+    'raftline changes /app/ --since yesterday',
+    `raftline changes --since 2h --json | jq 'select(.user == "ann")'`,
+  ],
   flags: {
     since: {
       type: 'time',
-      about: 'start at this local time, such as "2026-12-22 18:00", yesterday, or 2h for two hours ago',
+      about: 'start at this time, such as 18:00, yesterday, or 2h for two hours ago',
     },
     from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
     ...REVEAL_FLAG,

@@ -30,17 +30,13 @@ const DIFF_FLAGS = {
 export const diff = clientCommand({
   name: 'diff',
   about: 'compares two prefixes, or a prefix with its past',
-  usage: 'diff [only:]PREFIX ([only:]OTHER | --rev REV | --at TIME) [--reveal]',
-  details: `Reads the environment: a layer is merged over its bases, unless it is written only:PREFIX.
+  usage: 'diff [only:]PREFIX ([only:]OTHER | --rev REV | --at TIME)',
+  details: `Prints the values that are added (+), removed (-) or changed (~) in OTHER, or since the earlier
+point. Keys with a lease are left out. diff reads the environment: a layer is merged over its bases, unless
+you write only:PREFIX.
 
-Prints the values that are added (+), removed (-) or changed (~) in OTHER compared with PREFIX, or in PREFIX since the earlier
-revision or time. Multi-line values and long JSON values are compared line by line. Keys with a lease are left out. Without a
-trailing slash, /a means that key and all keys under it.
-
-As with diff(1), the exit status is 0 if there is no difference, 1 if there is one, and 2 after any error.
-
-  raftline diff /staging/ /production/
-  raftline diff /production/ --at yesterday`,
+The exit status is 0 if there is no difference, 1 if there is one, and 2 after any error.`,
+  examples: ['raftline diff /staging/ /production/', 'raftline diff /production/ --at yesterday'],
   flags: DIFF_FLAGS,
   arity: [1, 2],
   async perform(invocation, context): Promise<number> {
@@ -98,7 +94,7 @@ async function compareKeys(
   return result.differences.length;
 }
 
-/** The same for the members that applications get, which may come from any layer. */
+/** Like `compareKeys`, but compares the merged values that applications get from a layer and its bases. */
 async function compareMembers(
   { flags }: Invocation<typeof DIFF_FLAGS>,
   client: Client,

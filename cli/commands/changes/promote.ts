@@ -6,7 +6,7 @@ import { parseOnly } from '../../../client/views/layer-names.ts';
 import { truncateText } from '../../../src/wire/text.ts';
 import { clientCommand } from '../../program/command-context.ts';
 import { printError } from '../../program/output.ts';
-import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from '../../review/apply-plan.ts';
+import { applyPlan, PLAN_FLAGS, planOptionsOf } from '../../review/apply-plan.ts';
 import { describeUnprotected } from '../../review/lost-protection.ts';
 import { type ClusterPolicy, policiesOf } from '../../review/policies.ts';
 import { selectKeys } from './selection.ts';
@@ -15,15 +15,16 @@ export const promote = clientCommand({
   name: 'promote',
   hasSession: true,
   about: 'copies the keys of one prefix to another, in one revision',
-  usage:
-    'promote [only:]PREFIX TO [--exclude PATTERN] [--prune] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
-  details: `Writes the keys whose values differ. A layer with a base can be promoted to a layer with the same base, or without --prune to that
-base itself. With only:PREFIX, its keys are copied to any prefix, without the values that it inherits.
+  usage: 'promote [only:]PREFIX TO [OPTIONS]',
+  details: `Shows the diff, asks for confirmation at a terminal, and writes the keys whose values differ. Keys
+with a lease and keys that the policy of TO pins are left alone. Secrets are left alone too, unless you pass
+--include-encrypted.
 
-${PLAN_HELP}
-
-  raftline promote /staging/ /production/ --exclude 'db/*' --dry-run
-  raftline promote /staging/ /production/ --exclude 'db/*' --diff-id "$ID" -m 'release 12'`,
+To review a promotion first, run it with --dry-run, and pass the id that it prints to --diff-id.`,
+  examples: [
+    "raftline promote /staging/ /production/ --exclude 'db/*' --dry-run",
+    "raftline promote /staging/ /production/ -m 'release 12'",
+  ],
   flags: {
     prune: { type: 'boolean', about: 'also remove the keys under TO that PREFIX does not have' },
     ...PLAN_FLAGS,

@@ -13,7 +13,7 @@ import { clientCommand, reportNoResult } from '../../program/command-context.ts'
 import { CONNECTION_FLAGS, type Invocation, UsageError } from '../../program/command-spec.ts';
 import { errorPrefixOf, reportError } from '../../program/error-report.ts';
 import { printError, writeToStandardError } from '../../program/output.ts';
-import { applyPlan, PLAN_FLAGS, PLAN_HELP, planOptionsOf } from '../../review/apply-plan.ts';
+import { applyPlan, PLAN_FLAGS, planOptionsOf } from '../../review/apply-plan.ts';
 import { policiesOf } from '../../review/policies.ts';
 import { meetsSchemas } from '../../review/violations.ts';
 import { areBothEmpty, describeMissing, selectKeys } from './selection.ts';
@@ -27,21 +27,14 @@ export const rollback = clientCommand({
   name: 'rollback',
   hasSession: true,
   about: 'restores a prefix or a key as it was earlier',
-  usage:
-    'rollback [only:]PREFIX (--rev REV | --at TIME) [--exclude PATTERN] [-m TEXT] [--dry-run] [--diff-id ID] [--yes]',
-  details: `Restores the values, and removes the keys that were created since. The rollback is a new revision, so it can be undone in the
-same way. If the history no longer has a key at that point, nothing is written and the exit status is 1. A policy with
---keep-versions retains that history longer. To select a version by time, use the exact time that "changes" shows at a
-terminal or with --json.
+  usage: 'rollback [only:]PREFIX (--rev REV | --at TIME) [OPTIONS]',
+  details: `Shows the diff, asks for confirmation at a terminal, restores the earlier values, and removes the
+keys that were created since. The rollback is a new revision, so it can be undone too. raftline changes lists
+the revisions.
 
-A rollback changes stored keys, and is judged by the environments. It stops if applications would not get their earlier values
-because another layer has changed too, and prints the commands that restore those. With only:PREFIX, the prefix goes back alone.
-
-${PLAN_HELP}
-
-  raftline changes /production/            shows the revisions
-  raftline rollback /production/ --rev 41
-  raftline rollback /production/pageSize --at 10m`,
+If applications would not get their earlier values because another layer has changed too, rollback stops, and
+prints the commands that restore them.`,
+  examples: ['raftline rollback /production/ --rev 41', 'raftline rollback /production/pageSize --at 10m'],
   flags: { ...PAST_FLAGS, ...PLAN_FLAGS },
   arity: [1, 1],
   async perform(invocation, context): Promise<number> {
@@ -77,7 +70,7 @@ ${PLAN_HELP}
   },
 });
 
-/** Whether the environment has values in a selection without keys. */
+/** Whether the layer inherits values from a base for a selection that has no stored keys. */
 async function isInherited(client: Client, keys: KeySelection): Promise<boolean> {
   const layer = await findLayer(client, baseOf(keys));
   if (layer === undefined) return false;
@@ -86,7 +79,7 @@ async function isInherited(client: Client, keys: KeySelection): Promise<boolean>
   return Boolean(environment?.members.size);
 }
 
-/** Prints each way on as a line that can be pasted, and returns the exit status of a refusal. */
+/** Prints the commands that would complete the rollback, ready to paste, and returns the exit status of a refusal. */
 async function reportWays(
   client: Client,
   { problem, ways, alone }: IncompleteRollback,
@@ -96,7 +89,7 @@ async function reportWays(
   const commandOf = ({ keys, isAlone, exclude, includesEncrypted }: RollbackStep) => {
     const words = [
       (isAlone ? ONLY_MARK : '') + baseOf(keys),
-      // A relative time would mean another moment by then.
+      // Print an absolute time, because `10m` means another moment when the user runs the command.
       ...(typeof when === 'number' ? ['--rev', String(when)] : ['--at', when.toISOString()]),
       ...exclude.flatMap(pattern => ['--exclude', pattern]),
       ...(includesEncrypted ? ['--include-encrypted'] : []),

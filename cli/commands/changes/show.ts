@@ -13,15 +13,12 @@ export const show = clientCommand({
   name: 'show',
   about: 'prints the values that an application gets, and their layers',
   usage: 'show [only:]PREFIX [--rev REV | --at TIME] [--json]',
-  details: `Reads the environment: a layer merged over its bases. PREFIX may also be a section, one key or a plain prefix. With only:PREFIX,
-the bases are left out.
+  details: `show reads the environment, which is a layer merged over its bases. PREFIX may also be a section,
+one key or a plain prefix. Write only:PREFIX to leave the bases out.
 
-Prints one line per value: its path, the value, and the layer that it comes from. Secrets are masked, so no identity is needed.
-Exits with 1 if there is no value, or if an application would refuse to start because of a base.
-
-  raftline show /shop/production/
-  raftline show /shop/production/db/ --at 10m
-  raftline show /shop/production/pageSize --json | jq -r .value`,
+Prints each value with its path and the layer that it comes from. Secrets are masked. Exits with 1 if there is
+no value, or if a missing or unclear base would keep an application from starting.`,
+  examples: ['raftline show /shop/production/', 'raftline show /shop/production/db/ --at 10m'],
   flags: { ...PAST_FLAGS, json: { type: 'boolean', about: 'print a JSON object for each value' } },
   arity: [1, 1],
   isListing: () => true,

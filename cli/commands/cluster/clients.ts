@@ -14,8 +14,9 @@ export const clients = clientCommand({
   name: 'clients',
   about: 'lists the connected clients, busiest first',
   usage: 'clients [NODE]',
-  details: `Without a NODE, every member is asked. REQUESTS is the rate per second, averaged over the last 5 to 10 seconds.
-With access control, this needs a role with --cluster. Exits with 3 if a member does not respond.`,
+  details: `Without a NODE, every member is asked. The column REQUESTS is the rate per second over the last 5
+to 10 seconds. Exits with 3 if a member does not respond.`,
+  examples: ['raftline clients n2'],
   arity: [0, 1],
   async perform(invocation, context) {
     const [nodeId] = invocation.args;

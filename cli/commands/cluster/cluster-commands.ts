@@ -11,7 +11,7 @@ export const members = clientCommand({
   name: 'members',
   about: 'lists the nodes of the cluster',
   usage: 'members',
-  details: 'One line for each node: its id, its address, and whether it votes.',
+  examples: ['raftline members'],
   perform: (_invocation, context) => requestMembers(context, 'members', {}),
 });
 
@@ -19,12 +19,11 @@ export const init = clientCommand({
   name: 'init',
   about: 'bootstraps a cluster from uninitialised nodes',
   usage: 'init --nodes n1=…,n2=… [--force]',
-  details: `The nodes must be running and empty. Send this to any one of them. If a node does not respond or belongs to another cluster,
-nothing is changed.
+  details: `Send this to any one of the nodes. All of them must be running and empty, or nothing changes.
 
-Nodes that are started with --nodes need init --force only if one of them will never start, or all have lost their data. A node
-that is down at that point keeps its data, but does not belong to the new cluster. Use --force only if no node has data
-that you want to keep.`,
+Nodes that were started with --nodes bootstrap by themselves. They need init --force only if one of them
+cannot start, or if all have lost their data. Use --force only if no node has data that you want to keep.`,
+  examples: ['raftline init --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001,n3=10.0.0.3:7001'],
   flags: {
     nodes: { type: 'string', value: 'n1=…,n2=…', about: 'all nodes of the cluster' },
     force: { type: 'boolean', about: 'bootstrap even if some nodes do not respond or have lost their data' },
@@ -42,9 +41,8 @@ export const snapshot = clientCommand({
   name: 'snapshot',
   about: 'takes a snapshot on one node and compacts its log',
   usage: 'snapshot',
-  details: `The node writes a snapshot of its state and discards the log entries that it covers. Nodes do this automatically as the log grows. A large store may need a longer timeout:
-
-  raftline snapshot --address 10.0.0.1:7001 --timeout 60000`,
+  details: `Nodes also do this automatically as the log grows. A large store may need a longer --timeout.`,
+  examples: ['raftline snapshot --address 10.0.0.1:7001 --timeout 60s'],
   async perform(invocation, context) {
     const { index, term } = await sendRequest(context, 'snapshot', {});
     const message = `a snapshot replaces the log up to entry ${index} of term ${term}`;
@@ -57,8 +55,10 @@ export const transferLeader = clientCommand({
   name: 'transfer-leader',
   about: 'transfers leadership to another node',
   usage: 'transfer-leader [ID]',
-  details: `Without an ID, the node with the highest --leader-priority is chosen, or else that with the longest log. The leader accepts no
-writes until the target has caught up and taken over. If that takes longer than an election timeout, the transfer is aborted and the exit status is 3.`,
+  details: `Without an ID, the node with the highest --leader-priority is chosen, or else the node with the
+longest log. Writes pause until that node has caught up and taken over. If that takes longer than an election
+timeout, the transfer is aborted, and the exit status is 3.`,
+  examples: ['raftline transfer-leader n2'],
   arity: [0, 1],
   async perform(invocation, context) {
     const [to] = invocation.args;
@@ -108,11 +108,9 @@ export const addLearner = clientCommand({
   name: 'add-learner',
   about: 'adds a non-voting member',
   usage: 'add-learner --node n4=HOST:PORT',
-  details: `The node must be running and empty. If it does not respond or belongs to another cluster, nothing is changed. To change the address of a member, give its id with the new address.
-
-  raftline serve --id n4 --listen 10.0.0.4:7001 --data data --secret-file ./secret      (on n4)
-  raftline add-learner --node n4=10.0.0.4:7001
-  raftline change-membership --members n1,n2,n3,n4`,
+  details: `The new node must be running and empty. To change the address of an existing member, give its id
+with the new address.`,
+  examples: ['raftline add-learner --node n4=10.0.0.4:7001'],
   flags: { node: { type: 'string', value: 'n4=HOST:PORT', about: 'the id and address of the node' } },
   async perform(invocation, context) {
     if (invocation.flags.node === undefined)
@@ -128,11 +126,10 @@ export const changeMembership = clientCommand({
   name: 'change-membership',
   about: 'sets which members vote',
   usage: 'change-membership --members n1,n2,n3 [--expect n1,n2] [--force]',
-  details: `Replaces the whole set of voters in one step, while writes continue. New voters must already be members (see add-learner), and
-the change waits up to --timeout for them to catch up. Voters that are not listed are removed from the cluster; learners that are
-not listed remain learners.
-
-  raftline change-membership --members n1,n2,n4 --expect n1,n2`,
+  details: `Replaces the whole set of voters in one step, while writes continue. New voters must already be
+members (see add-learner). Voters that you do not list are removed from the cluster, and learners that you do
+not list remain learners.`,
+  examples: ['raftline change-membership --members n1,n2,n4 --expect n1,n2,n3'],
   flags: {
     members: { type: 'string', value: 'n1,n2,…', about: 'all members that should vote' },
     expect: {
@@ -174,9 +171,9 @@ export const removeNode = clientCommand({
   name: 'remove-node',
   about: 'removes a node from the cluster',
   usage: 'remove-node ID [--force]',
-  details: `The node may be a voter or a learner, running or lost. A running node learns that it was removed and stops serving requests,
-but you must stop its process. It can be added again with add-learner. A node that has lost its data and runs with --nodes rejoins
-automatically.`,
+  details: `The node may be running or lost. A running node stops serving requests, but you must stop its
+process. A node that has lost its data and runs with --nodes rejoins automatically.`,
+  examples: ['raftline remove-node n3'],
   flags: { force: FORCE_FLAG },
   arity: [1, 1],
   perform: (invocation, context) =>
@@ -187,6 +184,7 @@ export const ping = clientCommand({
   name: 'ping',
   about: 'checks that a node responds, and prints the latency',
   usage: 'ping',
+  examples: ['raftline ping'],
   async perform(invocation, context) {
     const startedAt = monotonicNow();
     await sendRequest(context, 'ping', {});
@@ -200,6 +198,7 @@ export const hello = clientCommand({
   name: 'hello',
   about: 'prints the identity, version and operations of a node',
   usage: 'hello',
+  examples: ['raftline hello'],
   async perform(invocation, context) {
     const node = await sendRequest(context, 'hello', {});
     if (invocation.flags.json) return 0;

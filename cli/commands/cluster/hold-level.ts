@@ -18,13 +18,10 @@ export const holdLevel = commandGroup(
     name: 'hold-level',
     about: 'holds the feature level, so that an upgrade can be rolled back',
     usage: 'hold-level on | hold-level off',
-    details: `Run this after you have upgraded the first node, as docs/guides/upgrades.md describes. It looks for an upgraded member. The hold is replicated and survives restarts. Until it is
-released, any node can be downgraded, and raftline status lists the features that are blocked.
-
-  raftline hold-level on
-  raftline hold-level off            finalises the upgrade; this cannot be undone
-
-A single node is upgraded in one step, so start it with RAFTLINE_HOLD_LEVEL=yes.`,
+    details: `Turn the hold on after you have upgraded the first node. While it is on, any node can be
+downgraded. Turning it off finalises the upgrade, and cannot be undone. For a single node, set
+RAFTLINE_HOLD_LEVEL=yes instead. docs/guides/upgrades.md has the steps.`,
+    examples: ['raftline hold-level on'],
     arity: [1, 1],
   },
   {
@@ -43,8 +40,8 @@ async function setLevelHold(isOn: boolean, invocation: Invocation, context: Comm
 }
 
 /**
- * A node that has not been upgraded says that there is nothing to hold, because the cluster is
- * at the highest level of its own version. Then the other nodes are asked.
+ * Sends the request, and tries the other nodes if it is rejected. A node that has not been upgraded rejects it, because
+ * the cluster is already at the highest level that this node knows.
  */
 async function sendToUpgradedNode(
   isOn: boolean,
@@ -89,7 +86,7 @@ async function sendToOtherNodes(
     printError(
       `hold-level: warning: ${unreachable.join(', ')} did not reply. If an upgraded node is there, run this command on its machine`,
     );
-  // The rejection of an older node advises a restore, which would lose writes for nothing.
+  // The error of an older node advises a restore, which would lose writes needlessly. This warning corrects it.
   else if (isOn && status.version !== VERSION)
     printError(
       'hold-level: warning: no member supports a higher feature level. If no node is upgraded yet, upgrade one first. A rollback to a version that a member still runs needs no restore',

@@ -40,21 +40,17 @@ export const recover = defineCommand({
   name: 'recover',
   about: 'creates a new cluster from one surviving node, after quorum loss or corruption',
   usage: 'recover --data DIR --survivor [--above-rev REV] [--yes]',
-  details: `Use this only when a majority of the voters will never come back. If they can come back, start them again instead: then
-nothing is lost. The node becomes the only member of a new cluster, with everything in its log.
+  details: `Use this only if a majority of the voters will never come back, or if the files of a single node
+are corrupt. If the voters can come back, start them instead, and nothing is lost.
 
-Stop every node, and run this without --yes on each data directory. Then add --yes for the log whose last entry has the highest
-term, and among equal terms the longest. docs/guides/backup-and-restore.md has all steps, also after a split brain.
-
-On a single node with corrupt files, the command reports what is lost, and with --yes keeps the rest. The corrupt log files
-stay, with names that end in .damaged.
-
-The cluster gets a new id, so it rejects old members that come back. Revisions, watches, leases and sessions behave as after
-raftline restore.`,
+Stop every node, and run recover without --yes on each data directory. Choose the log whose last entry has the
+highest term, and among equal terms the longest log. Run recover there with --yes, which makes that node the
+only member of a new cluster. docs/guides/backup-and-restore.md has all steps, also for a split brain.`,
+  examples: ['raftline recover --data /var/lib/raftline --survivor'],
   flags: {
     data: { type: 'string', value: 'DIR', about: 'the data directory of the surviving node' },
     id: { type: 'string', value: 'ID', about: 'the id of the node, if its node.json is lost or corrupt' },
-    survivor: { type: 'boolean', about: 'confirms that this node will be the only member' },
+    survivor: { type: 'boolean', about: 'confirm that this node will be the only member' },
     'above-rev': ABOVE_REV_FLAG,
     yes: {
       type: 'boolean',

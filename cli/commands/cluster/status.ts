@@ -17,12 +17,12 @@ export const status = clientCommand({
   name: 'status',
   about: 'shows the health of the cluster and of each member',
   usage: 'status [--watch]',
-  details: `Gets the member list from one node, then queries each member. REACHABLE shows which members respond to this machine. Exits
-with 0 if the cluster is available (its leader reaches a majority of the voters, and writes commit), with 1 if it is not,
-and with 3 if the first node does not respond. A store whose memory is full is reported, but the exit status is 0: it still
-serves reads and deletes.
+  details: `Asks one node for the member list, and then queries each member. Exits with 0 if the cluster is
+available, with 1 if it is not, and with 3 if the first node does not respond. The cluster is available if its
+leader reaches a majority of the voters, and writes commit.
 
-With --json, prints only the first node's reply, and exits with 0 if there is one.`,
+With --json, status prints only the first node's reply, and exits with 0 if there is one.`,
+  examples: ['raftline status --address 10.0.0.1:7001'],
   flags: { watch: { type: 'boolean', about: 'refresh every second, until Ctrl-C' } },
   perform: ({ flags }, context) => (flags.watch ? watchStatus(context) : printStatus(context, '')),
 });

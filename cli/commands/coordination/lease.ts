@@ -46,14 +46,13 @@ export const lease = clientCommand({
   name: 'lease',
   about: 'grants, renews, revokes or lists leases',
   usage: 'lease grant TTL | lease renew ID | lease revoke ID | lease list',
-  details: `A lease expires TTL seconds after it was granted or last renewed. When it expires or is revoked, the keys attached to it are
-removed. Exits with 1 if the lease does not exist.
-
-  raftline lease grant 30
-  id=$(raftline lease grant 30 --json | jq .lease)     for a script
-  raftline set /status/me up --lease 7
-  raftline lease renew 7
-  raftline lease revoke 7`,
+  details: `A lease expires TTL seconds after it was granted or last renewed. When it expires or is revoked,
+the keys attached to it are removed. Exits with 1 if the lease does not exist.`,
+  examples: [
+    'id=$(raftline lease grant 30 --json | jq .lease)',
+    'raftline set /status/me up --lease "$id"',
+    'raftline lease renew "$id"',
+  ],
   arity: [1, 2],
   perform(invocation, context) {
     const [action = ''] = invocation.args;

@@ -68,29 +68,16 @@ export const lock = clientCommand({
   staysConnected: true,
   hasSession: true,
   about: 'runs a command while holding a lock',
-  usage: 'lock NAME [--wait SECONDS | --once RUN [--keep TIME|forever]] -- COMMAND…',
-  details: `Waiters are served in FIFO order. raftline forwards signals to COMMAND, and exits with its status (see
-docs/reference/cli-conventions.md). Processes that outlive COMMAND are terminated before the lock is released, unless they
-have their own process group (setsid).
+  usage: 'lock NAME [--wait SECONDS | --once RUN] [OPTIONS] -- COMMAND…',
+  details: `Waits for the lock, runs COMMAND, and exits with its status. COMMAND gets the fencing token in
+RAFTLINE_FENCE. If the lock is lost, COMMAND is terminated, and the exit status is ${EXIT_LOCK_LOST}.
 
-COMMAND gets the fencing token in RAFTLINE_FENCE, and the key of the lock in RAFTLINE_LOCK_KEY. A write with the condition
-"if":{"key":RAFTLINE_LOCK_KEY,"create":RAFTLINE_FENCE} is rejected once the lock is no longer held.
-
-If the lease cannot be renewed in time, the lock is lost: COMMAND and its descendants get SIGTERM and then SIGKILL (on Windows
-they are killed at once), and the exit status is 3. If --wait expires, the exit status is ${EXIT_LOCK_HELD} if another client holds the lock,
-and 3 if no node responded.
-
-With --once, COMMAND succeeds only once for each RUN id, such as a date, even if another machine starts later. The others wait
-until it is done and exit with 0. If it fails, the next one tries, up to 3 attempts in all. If SIGTERM or SIGINT arrives
-while COMMAND runs, the RUN is not done, whatever COMMAND exits with. The first ten such stops do not count as attempts.
-
-Without --keep, a finished RUN is recorded until it is a day old and NAME has 10,000 newer ones. A RUN can run again once its
-record is gone. An id without a year or a Unix time requires --keep.
-
-  raftline lock report -- ./make-report
-  raftline lock report --wait 0 -- ./make-report     only if nobody holds it
-  raftline lock report --once "$(date +\\%F)" -- ./make-report     in a crontab, on several machines
-  raftline lock migrate --once v42 --keep forever -- ./migrate`,
+With --once, a job that several machines start runs on only one of them. RUN is an id for that run, such as a
+date. The other machines wait until the run has succeeded, and exit with 0.`,
+  examples: [
+    'raftline lock report -- ./make-report',
+    'raftline lock report --once "$(date +\\%F)" -- ./make-report',
+  ],
   flags: LOCK_FLAGS,
   arity: [1, 1],
   takesCommand: true,
@@ -198,7 +185,8 @@ async function runOnce(
       wasStopped = stopSignal.aborted;
     };
     status = await runWhileHeld(invocation, { key: guard.key, fence, lost }, stopSignal, labels, onExit);
-    // After a stop, `once` rejects unless the command has set its own record. After a loss, it must not run it again.
+    // If the child was stopped, the abort makes `once` reject, unless the child has recorded the run itself. If the
+    // lock was lost, the abort keeps `once` from running the child again.
     const isLost = lost.aborted;
     if (wasStopped || isLost) waitController.abort();
     if (wasStopped && !isLost) return;
@@ -271,18 +259,13 @@ export const elect = clientCommand({
   staysConnected: true,
   hasSession: true,
   about: 'prints the leader of an election, or campaigns in it',
-  usage: 'elect NAME | elect NAME VALUE | elect NAME [VALUE] -- COMMAND…',
-  details: `With only a NAME, prints the leader's value, or exits with 1 if there is no leader.
+  usage: 'elect NAME [VALUE] [-- COMMAND…]',
+  details: `With only a NAME, elect prints the leader's value, or exits with 1 if there is no leader. With a
+VALUE, it campaigns, and leads until Ctrl-C.
 
-With a VALUE, campaigns until it is elected, prints a confirmation, and leads until Ctrl-C. With a COMMAND, leads while COMMAND
-runs and exits with its status; VALUE then defaults to the host name and process id. COMMAND gets the same variables and signals
-as with raftline lock.
-
-The exit status is 3 if leadership is lost because the lease could not be renewed in time.
-
-  raftline elect scheduler
-  raftline elect scheduler "$(hostname)"
-  raftline elect scheduler "$(hostname)" -- ./scheduler`,
+With a COMMAND, it leads while COMMAND runs, and treats COMMAND as raftline lock does. VALUE then defaults to
+the host name and process id. If the leadership is lost, the exit status is ${EXIT_LOCK_LOST}.`,
+  examples: ['raftline elect scheduler', 'raftline elect scheduler -- ./scheduler'],
   flags: { ttl: TTL_FLAG, json: { type: 'boolean', about: 'print the leader as a JSON object' } },
   arity: [1, 2],
   takesCommand: true,

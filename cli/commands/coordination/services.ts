@@ -34,7 +34,7 @@ import { type CheckFailure, runHealthCheck } from './health-check.ts';
 import { TTL_FLAG } from './lock.ts';
 
 const DEFAULT_CHECK_INTERVAL_MS = 10_000;
-/** Until a check has passed, the interval starts with this and doubles, since the server may be about to start. */
+/** The first interval is short, because the server may still be starting. It doubles until a check has passed. */
 const FIRST_CHECK_INTERVAL_MS = 1_000;
 const MIN_CHECK_TIMEOUT_MS = 10_000;
 /** How long a shutdown waits for deregistration before it signals the child. */
@@ -70,27 +70,15 @@ export const register = clientCommand({
   staysConnected: true,
   hasSession: true,
   about: 'registers a service instance for discovery',
-  usage: 'register SERVICE ID ADDRESS [--check COMMAND [--failures N]] [[--drain TIME] -- COMMAND…]',
-  details: `The instance stays registered until Ctrl-C, or while COMMAND runs; raftline then exits with the status of COMMAND. If this
-process is killed, the instance expires after --ttl seconds. On SIGTERM or SIGINT, the instance is deregistered before COMMAND is
-signalled, so that clients stop using it first. If no node confirms that within a second, COMMAND is signalled anyway. Other
-signals, such as a reload, leave it registered.
-
---drain gives proxies time to notice. After that time, raftline signals COMMAND alone, so that it can drain its own workers.
-When COMMAND has exited, its descendants get the same signal, and raftline waits up to 5 s for them. A second SIGINT ends
-either wait. At a terminal, Ctrl-C reaches COMMAND at once. A wrapper script must exec its server.
-
-The instance is registered when the shell command of --check exits with 0, and deregistered when it has failed --failures
-times in a row. A failure is reported with the last line of its output. Until the first success, the interval starts at 1 s
-and doubles, up to --every. A check times out after 10 s, or after --every if that is longer. A check that cannot start, for
-lack of descriptors, processes or memory, has neither failed nor passed.
-
-If the instance expires or is denied later, raftline keeps trying to register it again. If another process registers the same id, it replaces this instance; this process reports that, and registers again when
-the other one is gone. A denial or an exceeded quota at the first registration ends raftline with status 4.
-
-  raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}'
-  raftline register web web-1 10.0.0.5:8080 --check 'curl -fs localhost:8080/health' --every 5s
-  raftline register web web-1 10.0.0.5:8080 --drain 5s -- ./web-server`,
+  usage: 'register SERVICE ID ADDRESS [OPTIONS] [-- COMMAND…]',
+  details: `The instance stays registered until Ctrl-C, or while COMMAND runs. On SIGTERM or SIGINT, the
+instance is deregistered before COMMAND gets the signal, so that clients stop using it first. If this process
+is killed, the instance expires after --ttl seconds.`,
+  examples: [
+    'raftline register web web-1 10.0.0.5:8080 --drain 5s -- ./web-server',
+    `raftline register web web-1 10.0.0.5:8080 --meta '{"zone":"a"}' \\
+  --check 'curl -fs localhost:8080/health'`,
+  ],
   flags: REGISTER_FLAGS,
   arity: [3, 3],
   takesCommand: true,
@@ -197,7 +185,7 @@ class ManagedRegistration {
     const printRegistered = () => {
       if (!quiet) printLogLine(confirmation);
     };
-    // The library warns of a `failure`, which may come and go while the instance is still there.
+    // Report only changes of presence. The library itself warns of a `failure` while the instance is still registered.
     let lastAbsence = registration.isThere ? undefined : '';
     registration.onChange(() => {
       const absence = registration.isThere ? undefined : describeAbsence(registration);
@@ -241,8 +229,8 @@ class ManagedRegistration {
   }
 
   /**
-   * Registers the instance. If no node is reachable, the command keeps running and the next check retries. An instance
-   * that was registered before also outlasts a quota, a restore or a denial.
+   * Registers the instance. If no node is reachable, the command keeps running and the next check retries. Once the
+   * instance has been registered, an exceeded quota, a restore or a denial is retried too.
    */
   async #tryRegister(signal: AbortSignal): Promise<void> {
     try {
@@ -292,9 +280,10 @@ export const services = clientCommand({
   staysConnected: true,
   about: 'lists the services, or the instances of one',
   usage: 'services [SERVICE [--watch]]',
-  details: `Without a SERVICE, prints each service with its number of instances. With a SERVICE, prints one tab-separated line per
-instance: id, address, and metadata as JSON, if any. Exits with 1 if there are none. With --watch, prints a line whenever an
-instance is registered ("up" and the same fields) or removed ("down" and its id), until Ctrl-C.`,
+  details: `With a SERVICE, prints the id, address and metadata of each instance, and exits with 1 if there
+are none. With --watch, prints "up" with those fields for each registration, and "down" with the id for each
+removal.`,
+  examples: ['raftline services web --watch'],
   flags: {
     watch: { type: 'boolean', about: 'keep running, and print each change' },
     json: { type: 'boolean', about: 'print JSON objects' },
@@ -360,7 +349,7 @@ async function watchInstances(
     warnWhenStale(cache, `services ${quoteIfNeeded(service)}`);
     await Promise.race([cache.ended, whenAborted(stopSignal)]);
     await printQueue;
-    // A cache that outlasts a denial has a failure too.
+    // A cache that is retrying after a denial also has a `failure`, which is no error if the user stops the command.
     if (cache.failure !== undefined && !stopSignal.aborted) throw cache.failure;
     return 0;
   } finally {

@@ -70,40 +70,17 @@ export const env = clientCommand({
   name: 'env',
   staysConnected: true,
   about: 'runs a command with keys as its environment',
-  usage:
-    'env PREFIX… [--format FORMAT | --json] [--sources] | env PREFIX… [--watch [--settle TIME] [--splay TIME]] -- COMMAND…',
-  details: `Each key under PREFIX becomes an environment variable. Its name is the rest of the key in upper case, with _ for
-everything but letters and digits: with the prefix /app/, /app/db/host becomes DB_HOST. COMMAND runs with these variables
-added to its environment. raftline forwards signals to it and exits with its status. A binary value is passed as its data
-URL. \${NAME} in a value is never expanded.
+  usage: 'env PREFIX… [--watch] [OPTIONS] -- COMMAND… | env PREFIX… [--format FORMAT | --json] [OPTIONS]',
+  details: `Each key under PREFIX becomes a variable: with the prefix /app/, the key /app/db/host becomes
+DB_HOST. Without a COMMAND, the variables are printed.
 
-Several prefixes are layers: a variable of a later one overrides that of an earlier one. All are read at one revision. env
-reads the environment: a layer of raftline apply, or a section of one, over its bases. only:PREFIX reads it alone. Write optional:PREFIX for a layer that may be empty. An
-imported null removes the variables of earlier layers at and below its path. Any other value leaves those below its path,
-with a warning. A later hosts[0] overrides the whole list. A later pool-name overrides an earlier poolName,
-unless one layer has both spellings or you pass --keep-case.
-
-The --cache-file has the last usable keys, and only this user can read it. A denial is still an error.
-
-Without a COMMAND, the variables are printed, each after those that it refers to, and quoted for a shell. Dotenv parsers read most values the same way, and a warning
-names the others. --format shell omits the warning. --format dotenv quotes for dotenv parsers instead, and exits with 2 if
-they share no spelling of a value. Node.js (--env-file), dotenv, python-dotenv, Docker Compose and raftline import read the
-same values from it, but python-dotenv needs interpolate=False to leave \${NAME} alone. Never pass it to a shell, nor to
-docker run --env-file, which keeps the quotes around a value with a space, & or ;.
-
-If no key matches, a layer is missing or a base is unclear, COMMAND is not run and the exit status is 1. It is 2 if a key such as /app/path would accidentally override
-PATH, HOME or SHELL; a key that is spelled PATH, in upper case, does override it. --json prints such keys too.
-
-For a restart with --watch, COMMAND gets SIGTERM, then SIGKILL after ${STOP_TIMEOUT_MS / 1000} seconds. COMMAND keeps running
-with its current variables while the cluster is unreachable, a key is invalid or cannot be decrypted, a layer is gone, or the system could not
-start it again, as with a value that is too large for a variable. If the restarted COMMAND exits, so does env: to validate
-values first, use render --check. Without --settle, a restart waits only after a removal (250 ms) or a bulk write (5 s), for
-the rest of a move or import. docs/reference/cli-conventions.md has more on signals and on acting on changes.
-
-  raftline env /app/ --watch -- ./server
-  raftline env /production/ optional:/canary/ --cache-file env.json -- ./server
-  eval "$(raftline env /app/ --format shell)"     sets the variables in this shell
-  (umask 077; raftline env /app/ --format dotenv > .env)`,
+env reads the environment, which is a layer merged over its bases. A later PREFIX overrides an earlier one.
+Write optional:PREFIX for a layer that may be empty, and only:PREFIX to leave out the bases.`,
+  examples: [
+    'raftline env /production/ optional:/canary/ --watch -- ./server',
+    'eval "$(raftline env /app/ --format shell)"',
+    '(umask 077; raftline env /app/ --format dotenv > .env)',
+  ],
   flags: ENV_FLAGS,
   arity: [1, Number.POSITIVE_INFINITY],
   takesCommand: true,
@@ -212,7 +189,7 @@ async function runWithRestarts(
     let next = variables;
     while (changedNames(variables, next).length === 0) {
       const splayMs = currentPlatform().random() * (invocation.flags.splay ?? 0);
-      // Any pause lets the changes that have already arrived share one reading of all keys.
+      // Pause for at least 1 ms, so that the variables are computed once for all changes that have already arrived.
       await changeTracker.waitForChange(signal, Math.max(splayMs, 1));
       if (signal.aborted) return child.waitForExit();
       const hasWaited =

@@ -29,7 +29,7 @@ import { withFileErrors } from '../../files/atomic-file.ts';
 import { assertPrivateOutput, isOutputPublic } from '../../files/readable-file.ts';
 import { MAX_SETTINGS_CHARS } from '../../formats/settings.ts';
 import { hasIdentityVariable, IDENTITY_FLAG, identityOptionOf } from '../../options/identity.ts';
-import { resolvePast } from '../../options/past.ts';
+import { PAST_FLAGS, resolvePast } from '../../options/past.ts';
 import { directoryPrefix, joinKey, keyPrefix } from '../../options/prefix.ts';
 import { clientCommand, printConfirmation, printNote } from '../../program/command-context.ts';
 import { type Command, type Flags, type Invocation, UsageError } from '../../program/command-spec.ts';
@@ -53,12 +53,7 @@ const EXPORT_FLAGS = {
     ...IDENTITY_FLAG.identity,
     about: 'decrypt values with the secret keys in this age file; repeatable',
   },
-  rev: { type: 'integer', value: 'REV', about: 'export the keys as of this revision' },
-  at: {
-    type: 'time',
-    about:
-      'export the keys as of this local time, such as "2026-12-22 18:00", yesterday, or 2h for two hours ago',
-  },
+  ...PAST_FLAGS,
   from: {
     type: 'string',
     value: 'BACKUP',
@@ -67,7 +62,7 @@ const EXPORT_FLAGS = {
   to: { type: 'string', value: 'DIRECTORY', about: 'write each key to a file in this directory' },
   bytes: {
     type: 'boolean',
-    about: 'with --to: write binary values as raw bytes, which import --bytes reads back',
+    about: 'with --to: write binary values as raw bytes',
   },
   prune: { type: 'boolean', about: 'with --to: remove files that have no key' },
   leased: {
@@ -83,40 +78,17 @@ type ExportInvocation = Invocation<typeof EXPORT_FLAGS>;
 const exportFromCluster = clientCommand({
   name: 'export',
   about: 'prints keys as JSON lines or as one document, or writes each to a file',
-  usage:
-    'export [PREFIX] [--rev REV | --at TIME | --from BACKUP] [[--as PREFIX] [--leased] [--base64] | --format FORMAT [--reveal] | --to DIRECTORY [--bytes] [--prune]]',
-  details: `Reads stored keys. Prints JSON lines for jq or raftline import. Keys are read in pages, so later pages may reflect concurrent writes; for a
-consistent snapshot, use raftline backup. Keys with a lease are omitted, because their copies would never expire, and their number
-is printed on standard error.
+  usage: 'export [PREFIX] [--format FORMAT | --to DIRECTORY] [OPTIONS]',
+  details: `By default, export prints JSON lines for jq or raftline import. It reads stored keys, so it omits
+those that a layer inherits from its base. Keys with a lease are omitted too.
 
-A binary value is printed as its data URL, which import understands but other stores do not. With --base64, each line has the
-field "base64", with the exact bytes of the value, instead of "value". A key that is not UTF-8 also has its exact bytes in
-"keyBase64".
-
-With --format yaml or json, the keys are read at one revision and printed as one nested document. docs/reference/documents.md
-has the rules for its types and secrets. Importing the document into PREFIX changes no value.
-
-With --to and the PREFIX /app/, the key /app/db becomes the file db, which contains exactly its value. Files that already
-have that content are left alone. If a key cannot become a file, for example because a directory has the
-same name, nothing is written, and the error names the key. A binary value is written as its data URL, with a warning. A new
-file with a decrypted or sensitive value has mode 600. If everybody can read such a file, nothing is written.
-
-With --rev or --at, all keys under PREFIX must fit in memory. If the history does not reach back to that point (see raftline
-serve --help), nothing is exported and the exit status is 1.
-
-With --identity, encrypted values are exported as plain text. Otherwise they stay encrypted, or are masked in a document. If only
-RAFTLINE_IDENTITY is set, an encrypted value is an error: give --identity, or make the variable empty.
-
-With --as and without --identity, nothing is printed if a secret would go to a prefix with other recipients. A prefix without
-recipients takes it, unless it would replace another secret there.
-
-To copy keys between environments, use raftline promote. To undo changes, use raftline rollback.
-
-  raftline export /app/ > app.ndjson
-  raftline export /app/ --at 18:00 --format yaml > values.yaml
-  raftline export /app/ --from yesterday.ndjson.gz | raftline import
-  raftline export | jq -r .key
-  raftline export /app/ --to settings/ --prune && git -C settings/ commit -a -m 'as it is now'`,
+For a consistent snapshot of the store, use raftline backup. To copy keys between environments, use raftline
+promote.`,
+  examples: [
+    'raftline export /app/ > app.ndjson',
+    'raftline export /app/ --at 2h --format yaml',
+    'raftline export /app/ --to settings/ --prune',
+  ],
   flags: EXPORT_FLAGS,
   arity: [0, 1],
   isListing: ({ flags }) => flags.to === undefined,
@@ -215,7 +187,10 @@ async function exportAll(
     );
     return 0;
   }
-  /** JSON lines are printed as they are read, and a refusal must print nothing. So a public file needs a first pass. */
+  /**
+   * JSON lines are printed as they are read, but a refusal must print nothing. So if everybody can read the output
+   * file, a first pass looks for decrypted values.
+   */
   async function* readForPrinting(prefix: string): AsyncGenerator<StoredEntry> {
     const check = ({ key, lease }: StoredEntry): void => {
       if (key === decryptedKeys.at(-1) && (lease === undefined || invocation.flags.leased))
@@ -240,8 +215,8 @@ async function exportAll(
 }
 
 /**
- * With only RAFTLINE_IDENTITY, either result may be wrong: a copy would have the secrets in plain text, and a deployment
- * would get a mask as its password.
+ * Throws at an encrypted value. RAFTLINE_IDENTITY without `--identity` does not show what the user wants: decrypting would
+ * put plain text into a copy, and not decrypting would give a deployment a mask as its password.
  */
 async function* readUnlessEncrypted(
   { flags }: ExportInvocation,
@@ -253,7 +228,7 @@ async function* readUnlessEncrypted(
       `export: ${quoteIfNeeded(key)} is encrypted, and RAFTLINE_IDENTITY does not decrypt an export: give --identity for the plain text, or make the variable empty to keep it secret`,
     );
   };
-  // JSON lines are printed as they are read, and a refusal must print nothing.
+  // Check in a first pass, because JSON lines are printed as they are read, and a refusal must print nothing.
   if (flags.format === undefined && flags.to === undefined) for await (const entry of read()) check(entry);
   for await (const entry of read()) {
     check(entry);
@@ -316,7 +291,7 @@ async function entriesToPrint(
   const from = keyPrefix(prefix);
   return renameEntries(() => read(from), {
     newKeyOf: key => (key.startsWith(from) ? joinKey(as, key.slice(from.length)) : undefined),
-    // Plain text suits any place, and must not be decrypted twice.
+    // The policies serve to check the recipients of ciphertext. Values that are already decrypted need no such check.
     policies: identity === undefined ? await readPolicies() : [],
     readTexts,
   });
@@ -400,7 +375,7 @@ async function writeFiles(
     progress.update(() => `${formatCount(values.size, 'key')} read`);
   }
   progress.end();
-  // Policies that are older than the keys could lack the pattern of a new secret.
+  // Read the policies after the keys, so that they include the pattern of any secret that was added meanwhile.
   const policies = await readPolicies();
   // A pattern of `encrypt` does not make a file private while its value is ciphertext.
   const isSensitive = maskingOf(policies);

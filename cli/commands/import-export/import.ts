@@ -5,7 +5,6 @@ import type { ImportPlan } from '../../../client/tooling/import/import-planner.t
 import type { ImportCounts, ImportWriter } from '../../../client/tooling/import/import-writer.ts';
 import { findFirstRecords, type TextChange } from '../../../config/document/outline-changes.ts';
 import { RaftlineError } from '../../../src/wire/errors.ts';
-import { LIMITS } from '../../../src/wire/limits.ts';
 import { loadJsonParser, rejectKeptValue } from '../../formats/settings.ts';
 import { parseProfiles } from '../../formats/spring-profiles.ts';
 import { identityOptionOf } from '../../options/identity.ts';
@@ -54,13 +53,13 @@ const IMPORT_FLAGS = {
   profile: {
     type: 'strings',
     value: 'NAME[,…]',
-    about: 'read the documents of a YAML or properties file that Spring Boot uses with these profiles',
+    about: 'read the documents that Spring Boot uses with these profiles',
   },
   document: {
     type: 'string',
     value: 'N[,M…]',
     about:
-      'the documents to read from a YAML or Spring properties file, counted from 1; later ones override earlier ones',
+      'read these documents of the file, counted from 1; later ones override earlier ones',
   },
   'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "" instead of null' },
   bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },
@@ -96,47 +95,18 @@ export const importKeys = clientCommand({
   name: 'import',
   hasSession: true,
   about: 'writes keys from a file, a directory or another store',
-  usage:
-    'import [FILE | DIRECTORY | -] [--prefix PREFIX] [--format FORMAT] [--profile NAME | --document N] [--prune] [--compare | --dry-run] [--diff-id ID]',
-  details: `The default is standard input. The input may be gzip-compressed. For configuration files that you keep in git,
-use raftline apply. To copy between environments, use raftline promote, because an import overwrites pinned keys and secrets.
+  usage: 'import [FILE | DIRECTORY | -] [--prefix PREFIX] [OPTIONS]',
+  details: `The input is a configuration file, a directory with one file for each key, or an export of
+raftline, Consul or etcd. The default is standard input. If any part of the input is invalid, nothing is
+written.
 
-The output of raftline export, consul kv export and etcdctl get -w json is recognised, and may have any size. A list without
-Consul's "flags" is base64-decoded if every value decodes to text; --format raftline prevents that. A note counts the keys
-whose Consul flags are lost. An etcd listing without any value is refused if it would empty a stored key.
-
-In a configuration file (.env, .json, .toml, .yaml, .properties or .ini), each setting becomes a key: in YAML, "db: {host:
-x}" is the key db/host. The file is merged into the stored document. docs/reference/documents.md has the rules for types,
-lists and secrets, and docs/reference/cli-conventions.md the accepted syntax.
-
-In a DIRECTORY, each file becomes a key with the file's exact content, including a final newline. The import ignores .git,
-names that start with "..", and files such as .DS_Store. It follows a link to a directory inside DIRECTORY, unless that forms a
-cycle. Binary and UTF-16 files need --bytes, which reads what raftline export --to DIRECTORY --bytes wrote.
-
-The whole input is validated first. If anything is invalid, such as an oversized file or a corrupt line, nothing is written
-and the error names it. Unchanged keys are skipped, so they cause no watch events. The others are written in one revision, or
-in batches of ${LIMITS.operations} if they exceed about 1 MB or 16,384 keys. Keys that had a lease or a Consul session are
-skipped, because they would never expire. Empty input is an error, because the command feeding it may have failed;
---allow-empty accepts it.
-
-If an error or a signal stops an import between batches, the keys that were written stay, and a message counts them. Run the
-same import again to complete it.
-
-PREFIX is prepended to each key, with a slash after a name: /copy and app/db give /copy/app/db. --prune applies to the keys
-under PREFIX, except those with a lease.
-
---compare and --dry-run print a line for each key that would change. It has the state ("missing", "different", "leased" if
-the value matches but the key has a lease, or "extra" with --prune), the key, its value in the cluster, and its value in the
-source.
-
---dry-run exits with 0, and --diff-id with 1 if the diff has changed. Only an import that fits in one revision has an id.
-
-  raftline import app.ndjson
-  raftline import config.yaml --prefix /app/
-  raftline import application.yml --prefix /app/ --profile prod
-  raftline import settings/ --prefix /app/ --prune --dry-run     what this would change
-  consul kv export app/ | raftline import --prefix /
-  etcdctl get --prefix / -w json | raftline import`,
+For configuration files that you keep in git, use raftline apply. To copy between environments, use raftline
+promote, because an import overwrites pinned keys and secrets.`,
+  examples: [
+    'raftline import config.yaml --prefix /app/',
+    'raftline import settings/ --prefix /app/ --prune --dry-run',
+    'etcdctl get --prefix / -w json | raftline import',
+  ],
   flags: IMPORT_FLAGS,
   arity: [0, 1],
   async perform(invocation, context) {
@@ -247,7 +217,7 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
     if (counts.imported + counts.removed > 0) reportStop();
     throw error;
   } finally {
-    // The findings of bulk data appear while it is written.
+    // A large import produces further findings while it writes.
     printFindings();
   }
   progress.end();
@@ -261,7 +231,7 @@ async function attemptImport(run: ImportRun, isFirst: boolean): Promise<number |
   return 0;
 }
 
-/** Validates the source, and states its goal. */
+/** Validates the source, and plans the writes. */
 async function planImport({
   invocation,
   client,
@@ -402,7 +372,8 @@ async function previewPlan(
     await maskingPoliciesOf(client, [source.prefix ?? '']),
     invocation.flags.reveal,
   );
-  // Scripts get outlines as the keys that they are. So does an import in batches, which may not fit in memory.
+  // At a terminal, a changed outline is shown as its changed members. That needs all changes in memory, so an import in
+  // batches prints outlines as plain keys, as it does for scripts.
   const showsMembers = process.stdout.isTTY && !json && !quiet && plan.isOneRevision;
   // A configuration file fits in memory.
   const held = showsMembers || source.file !== undefined ? await collectChanges(plan) : undefined;

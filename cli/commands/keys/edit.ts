@@ -1,7 +1,6 @@
 import type { Client, Condition } from '../../../client/client.ts';
 import { hasCode } from '../../../client/errors.ts';
 import { loadValue } from '../../../client/tooling/edit/edit.ts';
-import { KEPT_VALUE } from '../../../config/document/sensitive.ts';
 import { isArmoured } from '../../../config/engine/secrets.ts';
 import { decodeTextFile } from '../../../src/files/text-file.ts';
 import { decodeBinaryValue, encodeBinaryValue } from '../../../src/wire/binary-value.ts';
@@ -32,7 +31,7 @@ import { editFile } from './editor.ts';
 
 const EDIT_FLAGS = {
   bytes: { type: 'boolean', about: 'edit a binary value as raw bytes, instead of its data URL' },
-  'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease' },
+  'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease; otherwise it no longer expires' },
   format: {
     type: 'string',
     value: 'FORMAT',
@@ -48,29 +47,13 @@ type EditInvocation = Invocation<typeof EDIT_FLAGS>;
 export const edit = clientCommand({
   name: 'edit',
   about: 'opens a key, or a prefix as one document, in an editor',
-  usage: 'edit KEY [--bytes] [--keep-lease] | edit PREFIX --format FORMAT [--reveal]',
-  details: `Opens the value in VISUAL or EDITOR (default: vi, or notepad on Windows), and writes it back when the editor exits. Nothing
-is written if the value is unchanged or the editor failed. If another client has modified the key in the meantime, nothing is
-written, the exit status is 1, and the error names a file that contains your edits.
+  usage: 'edit KEY [OPTIONS] | edit PREFIX --format FORMAT [OPTIONS]',
+  details: `Opens the value in VISUAL or EDITOR, and writes it back when the editor exits. If another client
+has changed the value in the meantime, nothing is written, and the error names a file that has your edits.
 
-A missing key is created. The final newline that most editors add is removed if the old value did not end with one, or if the
-new value of a missing or an encrypted key is a single line. With --bytes, the file is stored exactly as it was saved.
-edit refuses the slips that set refuses.
-
-Like set, edit detaches a key from its lease, and warns that the key will not expire. --keep-lease keeps the lease, which must be
-your own unless you have all permissions.
-
-With --format yaml or json, the editor gets the document that export prints for PREFIX. Your changes, including removed
-settings, are validated and committed in one revision. Invalid text, or a concurrent change of any of its keys, writes
-nothing, and the error names the file with your edits. A sensitive value appears as "${KEPT_VALUE}": leave that text to keep
-the value, or replace it. Keys with a lease are left alone. Comments are not stored.
-
-With --identity, the editor and its temporary file get encrypted values as plain text. They are encrypted again when they are written.
-As a precaution, edit looks for secrets that would become plain text, as in a renamed member, and stops or warns. It cannot find
-every copy. A closed terminal removes that file, with your edits.
-
-  raftline edit /nginx/site.conf
-  raftline edit /app/ --format yaml -m 'move to the new database'`,
+With --format, you edit all keys under PREFIX as one YAML or JSON document, and your changes are committed in
+one revision.`,
+  examples: ['raftline edit /nginx/site.conf', 'raftline edit /app/ --format yaml'],
   flags: EDIT_FLAGS,
   arity: [1, 1],
   perform(invocation, { client }) {

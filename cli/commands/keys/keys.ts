@@ -63,7 +63,7 @@ const STALE_FLAG = {
 } as const;
 
 const YES_FLAG = {
-  yes: { type: 'boolean', about: 'write even what looks like a slip, such as 30s for a number' },
+  yes: { type: 'boolean', about: 'write even a likely mistake, such as 30s for a number' },
 } as const;
 
 function readMode(isStale: boolean | undefined): ReadMode | undefined {
@@ -73,25 +73,24 @@ function readMode(isStale: boolean | undefined): ReadMode | undefined {
 export const get = clientCommand({
   name: 'get',
   about: 'prints the value of a key',
-  usage: 'get KEY [--raw | --bytes] [--default VALUE] [--rev REV | --stale] [--identity FILE]',
-  details: `Reads stored keys. Prints the value and a newline. If the key does not exist, prints nothing and exits with 1, or with --default
-prints that VALUE and exits with 0. An unreachable cluster is an error even with --default, and so is a key that a layer
-inherits from its base: read that with raftline show.
+  usage: 'get KEY [--raw | --bytes] [--default VALUE] [OPTIONS]',
+  details: `If the key does not exist, get prints nothing and exits with 1, unless you pass --default. An
+unreachable cluster is an error even with --default.
 
-A binary value is printed as a data URL, unless you pass --bytes.
-
-  raftline get /app/db --json        with its revisions
-  port=$(raftline get /app/port --default 80) || exit
-  raftline get /app/cert --raw > cert.pem
-  raftline get /app/keystore --bytes > keystore.p12`,
+get reads stored keys. If a layer only inherits the key from its base, get fails, so use raftline show.`,
+  examples: [
+    'raftline get /app/db',
+    'port=$(raftline get /app/port --default 80) || exit',
+    'raftline get /app/cert --raw > cert.pem',
+  ],
   flags: {
     raw: { type: 'boolean', about: 'print no newline after the value' },
-    bytes: { type: 'boolean', about: 'write a binary value as raw bytes' },
+    bytes: { type: 'boolean', about: 'write a binary value as raw bytes, instead of its data URL' },
     default: { type: 'string', value: 'VALUE', about: 'the value to print if the key does not exist' },
     rev: {
       type: 'integer',
       value: 'REV',
-      about: 'read at this revision, unless it has been compacted (see history)',
+      about: 'read at this revision',
       min: 1,
     },
     stale: STALE_FLAG,
@@ -142,7 +141,10 @@ A binary value is printed as a data URL, unless you pass --bytes.
   },
 });
 
-/** The base from which applications get a key that its layer lacks. Neither "no such key" nor a default is then true. */
+/**
+ * The value that applications inherit from a base for a key that its layer lacks. If there is one, both "no such key"
+ * and the `--default` would mislead the user.
+ */
 async function findInherited(
   key: string,
   { rev, stale }: { readonly rev: number | undefined; readonly stale: boolean | undefined },
@@ -179,22 +181,16 @@ function toggleLeadingSlash(name: string): string {
 export const set = clientCommand({
   name: 'set',
   about: 'writes a key',
-  usage: 'set KEY VALUE [--bytes] [--if-changed | --if-mod N | --if-absent] [--ttl SECONDS] [--yes]',
-  details: `Prints the key's new mod revision. If VALUE is -, the value is read from standard input. If a condition fails,
-nothing is written and the exit status is 1. An empty pipe never overwrites a value, because the command feeding it may have
-failed. Binary data, such as a keystore, needs --bytes; read it back with get --bytes. Without --bytes, a secret of one line
-loses its line end, if a policy masks or encrypts the key.
+  usage: 'set KEY VALUE [OPTIONS]',
+  details: `Prints the key's new mod revision. If VALUE is -, the value is read from standard input. If a
+condition fails, nothing is written and the exit status is 1.
 
-Without --yes, a likely slip is refused, such as a text for a number, or a mask for a secret (see
-docs/reference/documents.md).
-
---if-changed suits scripts that run repeatedly: an unchanged value causes no new revision and no watch event.
-
-  raftline set /app/db postgres
-  raftline set /app/db mysql --if-mod 1
-  raftline set /app/pageSize 50 -m "raise page size"
-  raftline set /app/cert - --if-changed < cert.pem
-  raftline set /app/keystore - --bytes < keystore.p12`,
+A likely mistake, such as a text in place of a number, is refused unless you pass --yes.`,
+  examples: [
+    "raftline set /app/pageSize 50 -m 'raise page size'",
+    'raftline set /app/db mysql --if-mod 41',
+    'raftline set /app/keystore - --bytes < keystore.p12',
+  ],
   flags: {
     'if-changed': { type: 'boolean', about: 'write only if the value differs' },
     'if-mod': {
@@ -287,8 +283,8 @@ async function resolveValueArg(
     throw new UsageError(
       `set: standard input has ${bytes.length} bytes, but the limit for a binary value is ${MAX_BINARY_VALUE_BYTES}`,
     );
-  // An empty pipe may come from a failed command, and a secret that is only a line end from an unset variable. Neither
-  // may overwrite a value. An empty file is deliberate.
+  // An empty pipe may come from a failed command. A secret that is only a newline may come from an unset variable.
+  // Neither input may overwrite a value, but an empty file may, because it is deliberate.
   const mayBeSlip = value === '' && (bytes.length > 0 || isPipe(STDIN_FD));
   if (!mayBeSlip || !(await context.client.get(key)).value) return value;
   throw new UsageError(
@@ -308,14 +304,9 @@ export const add = clientCommand({
   name: 'add',
   about: 'atomically increments the number in a key',
   usage: 'add KEY [BY] [--ttl SECONDS | --window SECONDS]',
-  details: `Adds BY (default: 1; may be negative) and prints the new number. A missing key counts as 0.
-
-The count restarts when the key expires. With --ttl, an existing key keeps its expiry or stays without one, so a rate limiter
-needs --window.
-
-  raftline add /visits
-  raftline add /stock -3
-  raftline add /limits/ann --window 60     counts requests per minute`,
+  details: `Adds BY, which is 1 by default and may be negative, and prints the new number. A missing or
+expired key counts as 0. A rate limiter needs --window, because --ttl never gives an existing key an expiry.`,
+  examples: ['raftline add /stock -3', 'raftline add /limits/ann --window 60'],
   flags: {
     ttl: { type: 'seconds', about: 'expire a new key after this time', min: 1 },
     window: {
@@ -348,17 +339,13 @@ export const remove = clientCommand({
   name: 'remove',
   about: 'removes a key, or all keys with a prefix',
   usage: 'remove KEY [--prefix] [--yes]',
-  details: `Exits with 1 when there was nothing to remove. Without --yes, a removal is refused if an environment would no longer meet its schema.
-
-With --prefix, asks for confirmation at a terminal if more than ${MAX_UNCONFIRMED_REMOVALS} keys match. Scripts are not
-asked, but a prefix such as "" or "/" requires --yes, because it may come from an unset variable. A prefix that ends in a
-letter or digit must not match a longer name, as /tenants/1 matches /tenants/10/. Write /tenants/1/, or remove the plain
-prefix in a txn.
-
-  raftline remove /app/ --prefix     everything that begins with /app/`,
+  details: `Exits with 1 if there was nothing to remove. At a terminal, --prefix asks for confirmation if more
+than ${MAX_UNCONFIRMED_REMOVALS} keys match. Scripts are not asked, but the prefixes "" and / require --yes,
+because they may come from an unset variable.`,
+  examples: ['raftline remove /app/db', 'raftline remove /app/ --prefix'],
   flags: {
     prefix: { type: 'boolean', about: 'remove every key that begins with KEY' },
-    yes: { type: 'boolean', about: 'do not ask for confirmation, or check the schemas of environments' },
+    yes: { type: 'boolean', about: 'do not ask for confirmation, and allow a removal that breaks the schema of an environment' },
     ...MESSAGE_FLAG,
   },
   arity: [1, 1],
@@ -383,9 +370,10 @@ prefix in a txn.
   },
 });
 
-/** Whoever removes `/tenants/1` may mean one tenant, or all that begin with 1. */
+/** Refuses an ambiguous prefix: `/tenants/1` may mean one tenant, or every tenant whose name begins with 1. */
 async function checkWholeName(client: Client, prefix: string): Promise<void> {
-  // Whoever may not list the keys may not remove them either, and the removal names the permission that it needs.
+  // A user who may not list the keys may not remove them either. Let the removal fail, so that its error names the
+  // write permission.
   const longer = await findLongerName(client, prefix).catch(ignoring('DENIED'));
   if (longer === undefined) return;
   const removeAll = quoteForShell(`{"then":[${JSON.stringify({ op: 'remove', prefix })}]}`);
@@ -416,15 +404,11 @@ export const list = clientCommand({
   name: 'list',
   about: 'lists keys in order',
   usage: 'list [PREFIX] [--depth N] [--values] [--stale]',
-  details: `Reads stored keys. Prints one key per line, and with --values a tab and the value. A key or value is printed as a JSON string if it is empty,
-contains control characters such as a newline, starts or ends with a space, or starts with a quote; everything else is printed
-verbatim. With --depth, deeper keys are collapsed into their directory, which ends in /. With --json, prints one line per page.
-Outlines, the keys that record the types of a document, are listed only without a PREFIX.
-
-  raftline list /app/ --values
-  raftline list / --depth 1          the top of the tree`,
+  details: `Prints one key per line. list reads stored keys, so it omits those that a layer inherits from its
+base. With --json, it prints one line per page of keys.`,
+  examples: ['raftline list /app/ --values', 'raftline list / --depth 1'],
   flags: {
-    depth: { type: 'integer', value: 'N', about: 'show only N levels below the prefix', min: 1 },
+    depth: { type: 'integer', value: 'N', about: 'show only N levels below the prefix, and deeper keys as their directory', min: 1 },
     values: { type: 'boolean', about: 'show values too' },
     stale: STALE_FLAG,
   },
@@ -459,7 +443,7 @@ async function hasKeys(prefix: string, client: Client): Promise<boolean> {
   return false;
 }
 
-/** The pages without outlines. They differ from the node's replies, so `--json` prints only its errors as they are. */
+/** Yields the pages without outlines. With `--json`, the caller prints these pages, and only an error is printed verbatim. */
 async function* listedPages(context: CommandContext, fields: FieldsOf<'list'>): AsyncGenerator<PageReply> {
   const isListed = listingFilter(fields.prefix ?? '');
   try {
@@ -493,14 +477,13 @@ export const txn = clientCommand({
   name: 'txn',
   about: 'runs several operations atomically',
   usage: 'txn [JSON] [--yes]',
-  details: `Takes a transaction as an argument, or reads it from standard input. PROTOCOL.md has its format. Prints each
-result as a line of JSON. Exits with 1 if a condition failed. Each branch is checked as a whole for the slips that set refuses.
-
-  raftline txn <<'END'
-  { "if": {"key":"/stock","value":"1"},
-    "then": [{"op":"set","key":"/stock","value":"0"}, {"op":"set","key":"/orders/17","value":"me"}],
-    "else": [{"op":"get","key":"/stock"}] }
-  END`,
+  details: `Reads a transaction from its argument or from standard input, and prints each result as a line of
+JSON. Exits with 1 if a condition failed. PROTOCOL.md describes the format.`,
+  examples: [
+    `raftline txn '{"if": {"key": "/stock", "value": "1"},
+  "then": [{"op": "set", "key": "/stock", "value": "0"}],
+  "else": [{"op": "get", "key": "/stock"}]}'`,
+  ],
   flags: { ...YES_FLAG, ...MESSAGE_FLAG },
   arity: [0, 1],
   hasSecretArgument: true,
@@ -530,7 +513,7 @@ result as a line of JSON. Exits with 1 if a condition failed. Each branch is che
   },
 });
 
-/** The node checks the fields. */
+/** Checks only that the text is a transaction object. The node validates its fields. */
 function parseTxn(text: string): FieldsOf<'txn'> {
   const input = parseJson(text);
   if (input === undefined)

@@ -23,19 +23,11 @@ export const move = clientCommand({
   hasSession: true,
   about: 'renames a key, or all keys with a prefix',
   usage: 'move PREFIX TO [--overwrite]',
-  details: `With /a/ and /b/, the key /a/x becomes /b/x. Without trailing slashes, /a means that key and all keys under it. All values
-are first checked against the schemas of the destination. They are renamed in one revision, unless they exceed about 1 MB or keep
-changing. Then there are several atomic batches, and an interrupted move can be resumed by running it again.
+  details: `With /a/ and /b/, the key /a/x becomes /b/x. Without trailing slashes, /a means that key and all
+keys under it. If a destination key exists, nothing is renamed unless you pass --overwrite.
 
-Policies and kept versions stay with the old names. So nothing is renamed if a secret would lose its mask, its encryption or its
-recipients: give TO the same policy first. Warnings name a schema or kept versions that the keys lose, and keys that become hidden.
-
-Concurrent writes and leases are preserved, but renaming the key of a lock or service registration makes its holder lose it. If a
-destination key exists, nothing is renamed and the exit status is 1, unless --overwrite is given. Other keys under the destination
-are never touched. If an application keeps writing the old names, those keys are kept and reported, and the exit status is 1.
-
-  raftline move /app/ /shop/
-  raftline move /app/db /app/database`,
+Policies and kept versions stay with the old names, so give TO the same policy first.`,
+  examples: ['raftline move /app/ /shop/', 'raftline move /app/db /app/database'],
   flags: {
     overwrite: { type: 'boolean', about: 'replace existing destination keys' },
     ...MESSAGE_FLAG,

@@ -35,7 +35,7 @@ const MIRROR_FLAGS = {
   compare: { type: 'boolean', about: 'list the keys that differ, and exit with 1 if there are any' },
   overwrite: {
     type: 'boolean',
-    about: 'let the source found at the start replace keys that were not copied from it',
+    about: 'replace keys of the target that were not copied from this source cluster',
   },
   'to-user': {
     type: 'string',
@@ -68,21 +68,12 @@ export const mirror = clientCommand({
   staysConnected: true,
   about: 'copies a prefix into another cluster, and follows its changes',
   usage: 'mirror PREFIX --to ADDRESS [--as PREFIX] [--status | --compare]',
-  details: `Reads stored keys. Copies all keys under PREFIX, then replicates each change, including removals, until Ctrl-C. It waits out an outage of either
-cluster and resumes from its saved position, so it can be restarted at any time. If the source has compacted the missed history, the
-mirror compares all keys and writes the differences. docs/guides/mirroring.md says when it needs --overwrite.
+  details: `Copies all keys under PREFIX, and then replicates each change until Ctrl-C. After an outage or a
+restart, the mirror resumes where it stopped. It reads stored keys, and copies neither policies nor keys with
+a lease. Treat the copy as read-only, because the mirror does not detect other writes to it.
 
-Keys with a lease, such as locks and services, are not copied, because nothing would remove their copies while the mirror is down.
-A key that gets a lease is removed from the copy.
-Policies are not copied either. A warning says which of their settings the target lacks.
-
-Treat the copy as read-only: the mirror does not detect other writes to it. The position is stored under /mirrors/ in the target
-cluster.
-
---address, --user and --tls-… apply to the source cluster; the --to… options apply to the target.
-
-  raftline mirror /app/ --to 10.1.0.1:7001,10.1.0.2:7001
-  raftline mirror /app/ --to raftline://copier@10.1.0.1:7001 --as /copy/app/`,
+--address, --user and --tls-… apply to the source cluster, and the --to… options apply to the target.`,
+  examples: ['raftline mirror /app/ --to 10.1.0.1:7001,10.1.0.2:7001'],
   flags: MIRROR_FLAGS,
   arity: [1, 1],
   async perform(invocation, context) {
@@ -272,7 +263,7 @@ async function printDifferences(
   return different.length === 0 ? 0 : 1;
 }
 
-/** Never uses the credentials of the source cluster. */
+/** Connects with the `--to…` options alone, so that the target never receives the credentials of the source. */
 async function connectToTarget({ flags }: MirrorInvocation): Promise<Client> {
   const setting = (name: TargetFlag) => {
     const value = flags[name] ?? process.env[`RAFTLINE_${name.toUpperCase().replaceAll('-', '_')}`];

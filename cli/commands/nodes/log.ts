@@ -254,16 +254,10 @@ export const log = defineCommand({
   name: 'log',
   about: "prints a node's log, terms and commit points, running or stopped",
   usage: 'log --data DIR [--from N] [--json]',
-  details: `Prints one line per record, in write order. If an index appears again, the new entry replaces the earlier one and all entries
-after it. Entries covered by a snapshot are omitted, unless --from selects those that are still on disk. The command is read-only,
-so it is safe on a running node. If corrupt or missing data would keep the node from starting, it also prints the entries after
-the corruption, then the reason, and exits with 1.
-
-With --json it prints the JSON text of each record: [index, term, command], {"commit": index}, or {"begin": [index,
-term]} where the log restarts after a snapshot from another node.
-
-  raftline log --data /var/lib/raftline
-  raftline log --data /var/lib/raftline --json | jq -c 'arrays'`,
+  details: `Prints one line per record, in the order of writing. The command only reads, so it is safe on a
+running node. If corrupt or missing data would keep the node from starting, log prints what is readable and
+the reason, and exits with 1.`,
+  examples: ['raftline log --data /var/lib/raftline'],
   flags: {
     data: { type: 'string', value: 'DIR', about: 'the data directory of the node' },
     from: { type: 'integer', value: 'N', about: 'start at entry N' },

@@ -98,7 +98,7 @@ const COMPACTION_FLAGS = {
   'compact-bytes': {
     type: 'integer',
     value: 'BYTES',
-    about: `compact the log after this many bytes or after --compact-entries, whichever comes first (default: 16 times the size of the last snapshot, but at least ${MIN_SNAPSHOT_INTERVAL_BYTES} and at most ${MAX_SNAPSHOT_INTERVAL_BYTES}; a snapshot above 16 MiB raises that maximum; with a heap below 512 MiB, the default is an eighth of the heap)`,
+    about: `also compact the log after this many bytes (default: 16 times the size of the last snapshot, from ${MIN_SNAPSHOT_INTERVAL_BYTES} to ${MAX_SNAPSHOT_INTERVAL_BYTES}, or more if that snapshot exceeds 16 MiB; with a heap below 512 MiB, an eighth of the heap)`,
     min: 1,
   },
   'catch-up-bytes': {

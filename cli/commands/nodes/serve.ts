@@ -10,7 +10,7 @@ import { HeapTooSmallError } from '../../../server/memory/heap-too-small.ts';
 import type { MemberState, NodeOptions, RunningNode } from '../../../server/node/options.ts';
 import { lostDataMessage } from '../../../server/peers/handshake.ts';
 import { emitEvent, type NodeEvent } from '../../../server/ports/events.ts';
-import { FIRST_STAGE_WITH_DATA, type Stage } from '../../../server/stages/stages.ts';
+import type { Stage } from '../../../server/stages/stages.ts';
 import { OutdatedVersionError } from '../../../server/state/command-levels.ts';
 import { describeSystemError, isSystemError } from '../../../src/files/system-errors.ts';
 import {
@@ -48,30 +48,19 @@ const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 export const serve = defineCommand({
   name: 'serve',
   about: 'runs one node',
-  usage:
-    'serve [--id n1] [--listen 127.0.0.1:7001] [--nodes n1=…,n2=… | --join A | --discovery A/TOKEN] [--data DIR]',
-  details: `Prints a line when the node is listening, and when it is waiting for a cluster, has lost its data, or was removed. SIGTERM or
-Ctrl-C shuts it down gracefully, after pending requests; a second signal exits at once. SIGHUP is ignored unless the terminal was
-closed. Stages before ${FIRST_STAGE_WITH_DATA} keep no data on disk. From stage ${OPS.init.stage} on, an empty node without --nodes
-waits for raftline init, or to be added to a cluster.
+  usage: 'serve --data DIR --id ID [--nodes LIST | --join A] [OPTIONS]',
+  details: `The examples start a node for tests, a member of a new cluster, and a node that joins a cluster.
+SIGTERM or Ctrl-C shuts a node down gracefully.
 
-With --discovery, the first --size nodes become voters, and later ones learners. After a restart, the node resumes from its data
-directory. With --join, a learner becomes a voter once it has caught up, so omit --join to keep a learner.
-
-A node listens on a non-loopback address only if peers are authenticated, by certificates (see raftline certs) or by a shared
-secret. --insecure disables this check.
-
-Each option can also be set by an environment variable, such as RAFTLINE_ELECTION_TIMEOUT for --election-timeout, or in the
---config file. The command line takes precedence over the environment, and the environment over the file.
-
-  raftline serve --stage 0
-  raftline serve --data ./data --nodes n1=127.0.0.1:7001
-  raftline serve --id n4 --listen 10.0.0.4:7001 --join 10.0.0.1:7001 \\
-    --data /var/lib/raftline --secret-file ./secret
-  raftline serve --id a --listen 10.0.1.1:7001 --discovery 10.0.0.1:7001/orders --size 3 \\
-    --data ./a --secret-file ./secret
-  raftline serve --id n2 --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001,n3=10.0.0.3:7001 \\
-    --data ./n2 --secret-file ./secret`,
+An option can also come from the --config file, or from a variable such as RAFTLINE_ELECTION_TIMEOUT for
+--election-timeout.`,
+  examples: [
+    'raftline serve --temporary',
+    `raftline serve --data ./n1 --id n1 --secret-file ./secret \\
+  --nodes n1=10.0.0.1:7001,n2=10.0.0.2:7001,n3=10.0.0.3:7001`,
+    `raftline serve --data ./n4 --id n4 --secret-file ./secret \\
+  --listen 10.0.0.4:7001 --join 10.0.0.1:7001`,
+  ],
   flags: SERVE_FLAGS,
   hasSettings: true,
   arity: [0, 0],

@@ -41,7 +41,7 @@ const SETTING_FLAGS = {
     type: 'boolean',
     about: 'also keep versions of keys with a lease, such as --ttl keys and locks',
   },
-  'skip-leased': { type: 'boolean', about: 'undo --keep-leased, also that of an enclosing prefix' },
+  'skip-leased': { type: 'boolean', about: 'undo --keep-leased, even if an enclosing prefix sets it' },
   schema: {
     type: 'string',
     value: 'FILE',
@@ -49,7 +49,7 @@ const SETTING_FLAGS = {
   },
   partial: {
     type: 'boolean',
-    about: 'PREFIX is a layer: its schema does not require the keys that it lacks',
+    about: 'let the prefix lack keys that its schema requires, as a layer may',
   },
   complete: { type: 'boolean', about: 'undo --partial' },
   sensitive: {
@@ -62,7 +62,7 @@ const SETTING_FLAGS = {
     type: 'string',
     value: 'GLOB[,GLOB…]',
     isRepeatable: true,
-    about: 'reject plain text at the keys that match these globs',
+    about: 'reject plain text at the keys that match these globs; needs a --recipient',
   },
   recipient: {
     type: 'string',
@@ -90,29 +90,14 @@ export const policy = commandGroup(
   {
     name: 'policy',
     about: 'sets, removes or lists the policies of prefixes',
-    usage:
-      'policy set PREFIX [--keep-versions N] [--keep-leased | --skip-leased] [--schema FILE] [--partial | --complete] [--sensitive GLOB[,GLOB…]] [--encrypt GLOB[,GLOB…]] [--recipient KEY[,KEY…]] [--pinned GLOB[,GLOB…]] [--yes] | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
-    details: `A policy applies to all keys under PREFIX; /app means /app/. "policy set" changes only the settings that it is
-given. A list replaces the stored one, and the word none removes a setting. With access control, all but "policy list"
-require all permissions. docs/reference/schemas.md and PROTOCOL.md have the rules for schemas, kept versions and nested
-policies.
-
-"policy purge" discards the kept versions for a key and all
-keys under it. Lowering or removing --keep-versions discards the excess at once. None of this erases a value from the recent
-history, or from backups.
-
-Stored keys that violate a new schema, or are still plain text under --encrypt, are reported and left unchanged. The exit
-status is still 0.
-
---sensitive only masks values on display, and is not encryption. Globs also match the members of a JSON object or list, and
-then mask the whole value: */password masks the key db while it holds {"password":"x"}. --encrypt takes the same globs, and
-needs a --recipient. docs/reference/documents.md says which globs need --yes.
-
-  raftline policy set /production/ --keep-versions 50 --schema schema.json
-  raftline policy set /canary/ --schema schema.json --partial
-  raftline policy set /production/ --sensitive 'db/password,tls/*'
-  raftline policy set /production/ --encrypt '*password,*PASSWORD' --recipient age1…
-  raftline policy purge /production/old/`,
+    usage: 'policy set PREFIX OPTIONS | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
+    details: `A policy gives all keys under PREFIX a schema, kept versions, masking or encryption. "policy
+set" changes only the settings that you pass. A new list replaces the stored list, and the value none removes
+a setting. "policy purge" discards the kept versions of a key and of all keys under it.`,
+    examples: [
+      'raftline policy set /production/ --keep-versions 50 --schema schema.json',
+      "raftline policy set /production/ --sensitive 'db/password,tls/*'",
+    ],
     flags: {
       ...SETTING_FLAGS,
       yes: {
@@ -231,7 +216,7 @@ function describeRemovedGlobs(prefix: string, before: readonly Policy[], after: 
   });
 }
 
-/** Changes the policy of a prefix, and says if that has discarded versions, or removed globs or recipients. */
+/** Runs a change of a policy, and prints a note if it has discarded versions, or removed globs or recipients. */
 async function notingLosses<Reply>(
   invocation: Invocation,
   client: Client,
@@ -309,7 +294,7 @@ function parseSwitch(
   return flags[on] || flags[off] ? Boolean(flags[on]) : undefined;
 }
 
-/** The node gets the schema without its white space, so only this command can name the lines of the file. */
+/** Validates the schema here, because the node gets it without white space and could not report line numbers. */
 async function readSchema(invocation: Invocation, file: string): Promise<string> {
   const text = await readAsJson(file);
   const { problems, ignored } = runToCompletion(checkSchemaText(text));

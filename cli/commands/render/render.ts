@@ -48,65 +48,18 @@ export const render = clientCommand({
   name: 'render',
   staysConnected: true,
   about: 'writes a file from layers of keys, or from a template',
-  usage:
-    'render (TEMPLATE [--bytes] | PREFIX… --format FORMAT) [--cache-file FILE] [--out FILE [--mode MODE] [--watch [--settle TIME] [--keep-last]] [--check COMMAND] [--then COMMAND]]',
-  details: `Prints the result, or with --out replaces FILE if the content differs. The replacement is atomic unless FILE can
-only be overwritten in place, such as a single file mounted into a container.
+  usage: 'render TEMPLATE [--out FILE] [OPTIONS] | render PREFIX… --format FORMAT [--out FILE] [OPTIONS]',
+  details: `Prints the result, or with --out replaces FILE if its content differs. render reads the
+environment, which is a layer merged over its bases. A later PREFIX overrides an earlier one. A TEMPLATE is
+written in Liquid:
 
-FILE keeps its mode, owner and group. Only root can keep another user as the owner, and only a member can keep the group; a
-warning says if that may lock out a reader. An ACL is not kept, so set a default ACL on the directory.
-
-Without --mode, a FILE that everybody can read is refused if it would have a decrypted or sensitive value, or if its template
-reads one. Such a FILE has mode 600 if it is new. So has one that may get a secret later: there is an identity, and a policy
-has secret patterns for its keys. Nor is a decrypted value printed if standard output is a file that everybody can read.
-
---check and --then are shell commands. --check gets the path of the new file in RAFTLINE_FILE. That file is hidden, and has
-the directory and extension of FILE. Go's globs match hidden files, so Prometheus may load it before the check rejects it:
-give such a program the name of FILE, or [^.]*.yml.
-
-A --then that has failed runs again at each start, until it succeeds. Without --watch, one that a stop has ended runs
-again at the next start too. That is noted in the modification time of FILE. If
-raftline cannot set that time, or the hook may have restarted raftline, it only warns that the hook is due.
-
-With --watch, whatever has failed is tried again after a pause that doubles from 1 s: up to a minute for --then, and up to 8
-s for --check, the template and FILE. At the start, a broken template, a FILE that is refused or cannot be written, or a
-secret that cannot be decrypted ends raftline with status 2.
-
-render reads the environment: a layer, or a section or key in it, over its bases. only: before a name reads the layer alone.
-
-With --format, the arguments are layers, with their bases, optional: and only: as for raftline env. A key of a later layer overrides
-that of an earlier one, and a list or a JSON object is replaced as a whole. Sensitive values are not masked. If every PREFIX
-ends with /, the extension of FILE can stand in for --format. docs/reference/documents.md has the rules for types and order,
-and docs/reference/spring-boot.md those for properties.
-
-Templates use the Liquid language (liquidjs.com) with the filters below. Included files must be in the template's directory.
-docs/reference/cli-conventions.md has the rules for conditions, and for acting on changes.
-
-  {{ "/app/port" | key }}            a value; an error if the key does not exist
-  {{ "/app/port" | key: "80" }}      a value, or 80
-  {{ "only:/app/port" | key }}       a value that the layer has itself
-  {{ "/app/limits" | key | parse_json | map: "cpu" }}
-  {% assign hosts = "/app/hosts/" | keys %}
-  {% for host in hosts %} {{ host.name }} {{ host.value }} {% endfor %}
+  listen {{ "/app/port" | key }};
   {% assign web = "web" | service %}
-  {% for one in web %} server {{ one.address }}; {% endfor %}
-  {{ env.HOME }}                     an environment variable
-  {{ env.PORT | default: "80" }}     an environment variable, or 80
-
-With --watch, a service that loses all its instances gets a warning. --keep-last then renders those that left in the last 15 s,
-until one registers, so a service that was really stopped stays listed. With --cache-file, that list also survives a restart.
-
-A binary value is rendered as its data URL, with a warning, or with --bytes as its bytes. For a file with nothing else, write the
-template {{ "/app/keystore" | key -}}, whose dash drops the newline after it. YAML output has such a value as !!binary.
-
-If a key, a layer or a base is missing, or all layers are empty, nothing is written, and the exit status is 1. With --watch, FILE stays unchanged.
-
---cache-file works as for raftline env. It keeps the keys of the last rendering that passed --check.
-
-  raftline render /common/ /production/ --format json
-  raftline render /production/ --out shop.properties --watch --then 'systemctl restart shop'
-  raftline render site.liquid --out /etc/nginx/site.conf --watch --then 'nginx -s reload'
-  raftline render ha.liquid --out ha.cfg --check 'haproxy -c -f "$RAFTLINE_FILE"'`,
+  {% for instance in web %} server {{ instance.address }}; {% endfor %}`,
+  examples: [
+    'raftline render /production/ --format json',
+    "raftline render site.liquid --out site.conf --watch --then 'nginx -s reload'",
+  ],
   flags: RENDER_FLAGS,
   arity: [1, Number.POSITIVE_INFINITY],
   async perform(invocation, context) {
@@ -201,7 +154,7 @@ async function renderOnce(
     .then(write, error => failedWrite(renderer.describeError(error)));
   if (problem !== undefined) printError(problem.message);
   if (hook === undefined || problem?.needsRepair) return status;
-  // A hook that is due concerns the file as it is, also if this rendering has failed.
+  // If `--then` failed in an earlier run, retry it for the existing file, even if this rendering has failed.
   await (isReplaced ? hook.run(stopSignal) : hook.resume(stopSignal));
   return status || hook.status;
 }

@@ -10,13 +10,12 @@ export const ui = clientCommand({
   name: 'ui',
   about: 'serves a web console for keys, their history and their policies',
   usage: 'ui [--port N] [--cluster-name NAME]',
-  details: `Prints a URL, and serves the console on 127.0.0.1 until Ctrl-C. The console acts with the login and certificates of this
-command, so anyone on this machine who has the URL has your permissions. The token in the URL is new at each start. Give the
-addresses of several nodes, so that the console can fail over.
+  details: `Prints a URL, and serves the console on 127.0.0.1 until Ctrl-C. The console uses the login of this
+command, so anyone on this machine who has the URL has your permissions. Give the addresses of several nodes,
+so that it can fail over.
 
-The console reads the environment: the pages of a layer include what it inherits from its bases.
-
-  raftline ui --address 10.0.0.1:7001,10.0.0.2:7001 --user ann --cluster-name production`,
+The console reads the environment: a layer includes what it inherits from its bases.`,
+  examples: ['raftline ui --address 10.0.0.1:7001,10.0.0.2:7001 --user ann'],
   flags: {
     port: { type: 'integer', value: 'N', about: 'the port to listen on (default: any free port)' },
     'cluster-name': {

@@ -39,22 +39,12 @@ export const watch = clientCommand({
   about: 'streams changes to keys, or runs a command on each change',
   usage:
     'watch PREFIX [--from REV] [--who] | watch [only:]PREFIX [--settle TIME] -- COMMAND… | watch --cluster',
-  details: `Prints one tab-separated line per event: revision, "set", key and value, or revision, "remove" and key. Keys and values are
-quoted as by raftline list. Runs until Ctrl-C, and survives node failures. If events have been compacted, it prints a line with
-the revision and "reset", followed by all current keys as "set" events. This stream reads stored keys, and shows no change of a base.
+  details: `Prints one line per event until Ctrl-C. This stream reads stored keys, so it shows no change that
+a layer inherits from its base.
 
-With a COMMAND, runs it at the start and again after each change. COMMAND gets the current keys on standard input, one JSON
-object with "key", "value" and "mod" per line, and their revision in RAFTLINE_REV. Runs never overlap: changes during a run
-trigger one more run. A failure is reported, and COMMAND runs again after the next change. docs/reference/cli-conventions.md
-has more on acting on changes.
-
-With a COMMAND, watch reads the environment: a layer or its section has the inherited keys too, under its own prefix.
-only:PREFIX reads the layer alone. While a base is missing, COMMAND is not run. At the start, the exit status is then 1.
-
-  raftline watch /app/
-  raftline watch /app/ --from 42     replays changes from revision 42
-  raftline watch /nginx/ -- ./write-config-and-reload
-  raftline watch --cluster           leader and membership changes`,
+With a COMMAND, watch runs it at the start and after each change, with the current keys as JSON lines on its
+standard input. In this form, watch reads the environment, which is a layer merged over its bases.`,
+  examples: ['raftline watch /app/ --from 42', 'raftline watch /nginx/ -- ./write-config-and-reload'],
   flags: WATCH_FLAGS,
   arity: [0, 1],
   takesCommand: true,
@@ -97,15 +87,10 @@ export const history = clientCommand({
   name: 'history',
   about: 'prints the change history of a key',
   usage: 'history KEY [--from REV] [--who] [--reveal]',
-  details: `Prints one line per change, oldest first: revision, time, user (if logged in), message (if any), "set" or "remove", and value.
-Piped output is tab-separated and has only the revision, "set" or "remove", and the value; --who appends the time, user and message.
-Nodes retain the recent history of the whole store (see raftline serve --help), and the versions that a policy keeps. A warning is
-printed if earlier changes may be missing. Exits with 1 if there are no changes. history reads stored keys, and shows no change
-of a base.
-
-  raftline history /app/db
-  raftline get /app/db --rev 41          the value as it was then
-  raftline rollback /app/db --rev 41     restores it, and any keys under it`,
+  details: `Prints one line per change, oldest first, and exits with 1 if there are none. history reads stored
+keys, so it shows no change that a layer inherits from its base. To restore an earlier value, use raftline
+rollback.`,
+  examples: ['raftline history /app/db'],
   flags: {
     from: { type: 'integer', value: 'REV', about: 'start at this revision', min: 1 },
     who: { type: 'boolean', about: 'include the time, user and message in piped output' },
