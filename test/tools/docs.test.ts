@@ -86,7 +86,13 @@ describe('the reference generator', () => {
 
   it("a section of rules replaces a command's details, and its links are adjusted to the reference", () => {
     const rules = sectionsOf('# Rules\n\n### get\n\nSee [this](../../docs/guides/a.md#b).\n', 'tools/docs');
-    const text = cliPage([{ ...get, details: 'Reads.' }, { ...set, details: 'Writes.' }], rules).join('\n');
+    const text = cliPage(
+      [
+        { ...get, details: 'Reads.' },
+        { ...set, details: 'Writes.' },
+      ],
+      rules,
+    ).join('\n');
     expect(text).to.include('\nSee [this](../guides/a.md#b).\n').and.include('\nWrites.\n');
     expect(text).not.to.include('Reads.');
   });

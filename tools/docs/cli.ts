@@ -83,7 +83,8 @@ function commandSection(command: Command, rules: Rules, sharedOptions: readonly 
 
 export function cliPage(commands: readonly Command[], rules: Rules): string[] {
   const unknown = [...rules.keys()].find(heading => !commands.some(({ name }) => name === heading));
-  if (unknown !== undefined) throw new Error(`cli-rules.md has a section "${unknown}", which is not a command`);
+  if (unknown !== undefined)
+    throw new Error(`cli-rules.md has a section "${unknown}", which is not a command`);
   const sorted = commands.toSorted((a, b) => (a.name < b.name ? -1 : 1));
   const sharedOptions = findSharedOptions(sorted);
   return [

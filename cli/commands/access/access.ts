@@ -249,7 +249,12 @@ export const users = clientCommand({
   about: 'lists the users and their roles',
   usage: 'users [--usage]',
   examples: ['raftline users --usage'],
-  flags: { usage: { type: 'boolean', about: 'also show the keys, bytes, leases and sessions that count towards quotas' } },
+  flags: {
+    usage: {
+      type: 'boolean',
+      about: 'also show the keys, bytes, leases and sessions that count towards quotas',
+    },
+  },
   async perform(invocation, context) {
     const fields = invocation.flags.usage ? { usage: true } : {};
     const pages = pagesOf(context, 'users', 'after', fields);

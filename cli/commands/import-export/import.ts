@@ -58,8 +58,7 @@ const IMPORT_FLAGS = {
   document: {
     type: 'string',
     value: 'N[,M…]',
-    about:
-      'read these documents of the file, counted from 1; later ones override earlier ones',
+    about: 'read these documents of the file, counted from 1; later ones override earlier ones',
   },
   'empty-strings': { type: 'boolean', about: 'read a YAML name without a value as "" instead of null' },
   bytes: { type: 'boolean', about: 'import the files of a DIRECTORY byte for byte, including binary ones' },

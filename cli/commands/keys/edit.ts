@@ -31,7 +31,10 @@ import { editFile } from './editor.ts';
 
 const EDIT_FLAGS = {
   bytes: { type: 'boolean', about: 'edit a binary value as raw bytes, instead of its data URL' },
-  'keep-lease': { type: 'boolean', about: 'keep the key attached to its lease; otherwise it no longer expires' },
+  'keep-lease': {
+    type: 'boolean',
+    about: 'keep the key attached to its lease; otherwise it no longer expires',
+  },
   format: {
     type: 'string',
     value: 'FORMAT',

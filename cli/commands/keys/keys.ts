@@ -345,7 +345,10 @@ because they may come from an unset variable.`,
   examples: ['raftline remove /app/db', 'raftline remove /app/ --prefix'],
   flags: {
     prefix: { type: 'boolean', about: 'remove every key that begins with KEY' },
-    yes: { type: 'boolean', about: 'do not ask for confirmation, and allow a removal that breaks the schema of an environment' },
+    yes: {
+      type: 'boolean',
+      about: 'do not ask for confirmation, and allow a removal that breaks the schema of an environment',
+    },
     ...MESSAGE_FLAG,
   },
   arity: [1, 1],
@@ -408,7 +411,12 @@ export const list = clientCommand({
 base. With --json, it prints one line per page of keys.`,
   examples: ['raftline list /app/ --values', 'raftline list / --depth 1'],
   flags: {
-    depth: { type: 'integer', value: 'N', about: 'show only N levels below the prefix, and deeper keys as their directory', min: 1 },
+    depth: {
+      type: 'integer',
+      value: 'N',
+      about: 'show only N levels below the prefix, and deeper keys as their directory',
+      min: 1,
+    },
     values: { type: 'boolean', about: 'show values too' },
     stale: STALE_FLAG,
   },

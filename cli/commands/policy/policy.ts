@@ -90,7 +90,8 @@ export const policy = commandGroup(
   {
     name: 'policy',
     about: 'sets, removes or lists the policies of prefixes',
-    usage: 'policy set PREFIX OPTIONS | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
+    usage:
+      'policy set PREFIX OPTIONS | policy remove PREFIX | policy list [PREFIX] | policy purge KEY|PREFIX',
     details: `A policy gives all keys under PREFIX a schema, kept versions, masking or encryption. "policy
 set" changes only the settings that you pass. A new list replaces the stored list, and the value none removes
 a setting. "policy purge" discards the kept versions of a key and of all keys under it.`,

@@ -20,7 +20,8 @@ export const secrets = commandGroup(
     name: 'secrets',
     hasSession: true,
     about: 'creates a key, and encrypts, decrypts or rotates secrets',
-    usage: 'secrets keygen FILE | secrets encrypt --write | secrets encrypt KEY [--write] [--empty] | secrets decrypt KEY --identity FILE | secrets rotate (PREFIX | --file FILE) [--identity FILE]',
+    usage:
+      'secrets keygen FILE | secrets encrypt --write | secrets encrypt KEY [--write] [--empty] | secrets decrypt KEY --identity FILE | secrets rotate (PREFIX | --file FILE) [--identity FILE]',
     details: `"keygen" writes a secret key to FILE, and prints its public key. "encrypt" and "decrypt" work on
 the files that raftline.yaml lists. "encrypt KEY" reads the secret from a prompt or from standard input. After
 a change of recipients, "rotate" encrypts the secrets again, in the store or in those files.`,

@@ -12,7 +12,10 @@ const SCREEN = { lines: 24, columns: 80 };
 function callsIn(example: string): string[][] {
   const calls = example.replaceAll('\\\n', '').matchAll(/\braftline ((?:'[^']*'|"[^"]*"|[^'"|<>)])*)/g);
   return Array.from(calls, ([, text = '']) =>
-    Array.from(text.matchAll(/'([^']*)'|"([^"]*)"|\S+/g), ([word, single, double]) => single ?? double ?? word),
+    Array.from(
+      text.matchAll(/'([^']*)'|"([^"]*)"|\S+/g),
+      ([word, single, double]) => single ?? double ?? word,
+    ),
   );
 }
 
@@ -36,7 +39,8 @@ describe('the help of a command', () => {
         `examples of ${name}`,
       ).to.include(name);
       for (const [called = '', ...args] of calls) {
-        const parse = () => parseInvocation(commandsByName.get(called) ?? expect.fail('no such command'), args);
+        const parse = () =>
+          parseInvocation(commandsByName.get(called) ?? expect.fail('no such command'), args);
         expect(parse, `raftline ${called} ${args.join(' ')}`).not.to.throw();
       }
 
