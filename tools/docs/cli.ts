@@ -37,6 +37,10 @@ const optionTable = (options: readonly Option[]) =>
     options.map(({ syntax, about }) => [code(syntax), helpText(about)]),
   );
 
+/** Most commands have only a few options of their own, which need no table. */
+const optionList = (options: readonly Option[]) =>
+  options.map(({ syntax, about }) => `- ${code(syntax)}: ${helpText(about)}`).join('\n');
+
 /** The options that several commands describe alike. Sections refer to them by name, so each name is listed once. */
 function findSharedOptions(commands: readonly Command[]): Option[] {
   const optionLists = commands.map(({ flags }) => optionsOf(flags));
@@ -53,7 +57,7 @@ function optionBlocks(command: Command, sharedOptions: readonly Option[]): strin
   const own = options.filter(option => !hasOption([...COMMON_OPTIONS, ...sharedOptions], option));
   const shared = sharedOptions.filter(option => hasOption(options, option));
   const lacking = COMMON_OPTIONS.filter(option => isClient(command) && !hasName(options, option));
-  const blocks = own.length > 0 ? [optionTable(own)] : [];
+  const blocks = own.length > 0 ? [optionList(own)] : [];
   if (shared.length > 0) blocks.push(`[Shared options](#shared-options): ${formatNames(shared)}.`);
   if (lacking.length > 0) blocks.push(`It does not take ${formatNames(lacking)}.`);
   return blocks;
@@ -62,8 +66,9 @@ function optionBlocks(command: Command, sharedOptions: readonly Option[]): strin
 /** What both pages say about a command before its options. */
 function descriptionBlocks(command: Command, rules: Rules): string[] {
   const section = rules.get(command.name);
+  const examples = codeBlock(command.examples.join('\n'));
   return [
-    codeBlock(command.examples.join('\n')),
+    ...(examples === synopsis(command) ? [] : [examples]),
     ...(section === undefined ? helpBlocks(command.details ?? '') : [section]),
   ];
 }

@@ -40,8 +40,8 @@ export const recover = defineCommand({
   name: 'recover',
   about: 'creates a new cluster from one surviving node, after quorum loss or corruption',
   usage: 'recover --data DIR --survivor [--above-rev REV] [--yes]',
-  details: `Use this only if a majority of the voters will never come back, or if the files of a single node
-are corrupt. If the voters can come back, start them instead, and nothing is lost.
+  details: `Use this only if a majority of the voters will never come back, or if a single-node cluster has
+corrupt files. If the voters can come back, start them instead, and nothing is lost.
 
 Stop every node, and run recover without --yes on each data directory. Choose the log whose last entry has the
 highest term, and among equal terms the longest log. Run recover there with --yes, which makes that node the

@@ -19,8 +19,8 @@ export const discover = defineCommand({
   name: 'discover',
   about: 'lists the nodes that have registered with a discovery token',
   usage: 'discover A[,B…]/TOKEN [--json]',
-  details: `Lists the nodes that were started with --discovery, in the order of their registration. Each line
-has the id, the address, "founder" for an initial voter or else "latecomer", and "up" or "down".`,
+  details: `Each line has a node's id, its address, "founder" for an initial voter or else "latecomer", and "up" or
+"down".`,
   examples: ['raftline discover 10.0.0.1:7001/orders'],
   flags: { ...REGISTRY_FLAGS, json: { type: 'boolean', about: 'print a JSON object for each node' } },
   arity: [1, 1],

@@ -48,7 +48,7 @@ const DUPLICATE_SIGNAL_WINDOW_MS = 1_000;
 export const serve = defineCommand({
   name: 'serve',
   about: 'runs one node',
-  usage: 'serve --data DIR --id ID [--nodes LIST | --join A] [OPTIONS]',
+  usage: 'serve [--data DIR] [--id ID] [--nodes LIST | --join A] [OPTIONS]',
   details: `The examples start a node for tests, a member of a new cluster, and a node that joins a cluster.
 SIGTERM or Ctrl-C shuts a node down gracefully.
 
