@@ -56,7 +56,7 @@ const REGISTER_FLAGS = {
   },
   drain: {
     type: 'duration',
-    about: 'on a stop, wait this long between deregistering and signalling COMMAND',
+    about: 'wait this long between deregistering and signalling COMMAND',
     min: 0,
   },
   ttl: TTL_FLAG,

@@ -252,7 +252,7 @@ async function newestSnapshotHeader({ snapshots }: DataDirectory): Promise<Snaps
 
 export const log = defineCommand({
   name: 'log',
-  about: "prints a node's log, terms and commit points, running or stopped",
+  about: 'prints the log of a running or stopped node',
   usage: 'log --data DIR [--from N] [--json]',
   details: `Prints one line per record, in the order of writing. The command only reads, so it is safe on a
 running node. If corrupt or missing data would keep the node from starting, log prints what is readable and
