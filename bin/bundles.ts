@@ -1,7 +1,7 @@
 import type { KeyCommandName } from './keys.ts';
 
 const KEY_COMMANDS: readonly KeyCommandName[] = ['get', 'set', 'add', 'remove', 'list', 'txn'];
-/** The bundle of the client commands would only pass these on to the whole program. */
+/** First arguments that need the whole program. The `client` bundle would only load `program` to run them. */
 const PROGRAM_ARGUMENTS = [
   ...['--help', '-h', 'help', '--man', 'repl', 'completion'],
   ...['lab', 'judge', 'backup', 'restore', 'edit', 'ui', 'export', 'import', 'apply', 'mirror'],

@@ -1,7 +1,9 @@
 /*
- * Loads bundles with a cache of the code that earlier runs have compiled. Node.js fills its own cache before a module
- * runs, when V8 has compiled only the top level, so each start compiles every function that it calls again. A cache that
- * is taken after the run saves `env` and `apply` 30% of their CPU time. It holds bytecode, and no values of the run.
+ * Loads bundles with a V8 code cache that is written after the command has run.
+ *
+ * Node.js writes its own compile cache before a module runs. At that point V8 has compiled only the module's top level,
+ * so every start compiles the called functions again. Caching those functions too saves `env` and `apply` 30% of their
+ * CPU time. The cache holds only bytecode, and none of the data that the command has handled.
  */
 import { createHash, hash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -9,7 +11,10 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { Script } from 'node:vm';
 
-/** This many runs add their code to a cache, since the first may only print the help, or fail. Later runs only read it. */
+/**
+ * How many runs add their compiled code to a cache entry. Later runs only read the entry. One run is not enough, since
+ * the first may only print the help, or fail early.
+ */
 export const RECORDED_RUNS = 5;
 const DIGEST_BYTES = 20;
 
@@ -31,7 +36,7 @@ export class CachedLoader {
   readonly #modules = new Map<string, { exports: unknown }>();
   readonly #recordings: { slot: Slot; script: Script; runs: number }[] = [];
 
-  /** Only this user may be able to write to `directory`. Each command has its own entries there. */
+  /** `directory` must be writable only by the current user. Each command has its own cache entries there. */
   constructor(directory: string, command: string) {
     this.#directory = directory;
     this.#command = command;
@@ -51,7 +56,7 @@ export class CachedLoader {
   #evaluate(file: string): { exports: unknown } {
     const source = readFileSync(file);
     const sourceDigest = hash('sha1', source);
-    // V8 rejects the data of another version, or of other flags.
+    // V8 rejects cached code from another version or with other flags, so each combination gets its own entry.
     const { version, execArgv, env } = process;
     const key = JSON.stringify([file, this.#command, version, execArgv, env.NODE_OPTIONS]);
     const slot = { path: join(this.#directory, `${hash('sha1', key)}.code`), sourceDigest };
@@ -74,7 +79,10 @@ export class CachedLoader {
   }
 }
 
-/** V8 notices neither damage to its data, nor another source of the same length. */
+/**
+ * A checksum of a cache entry and of the bundle's source. V8 itself would accept corrupt cached code, or the code of a
+ * different source of the same length.
+ */
 function digestOf({ sourceDigest }: Slot, body: Buffer): Buffer {
   return createHash('sha1').update(sourceDigest).update(body).digest();
 }
@@ -94,7 +102,7 @@ function readEntry(slot: Slot): CacheEntry | undefined {
 function writeEntry(slot: Slot, { runs, data }: CacheEntry): void {
   const body = Buffer.concat([Buffer.of(runs), data]);
   try {
-    // If two processes write at once, the digest shows it.
+    // The write is not atomic. If two processes write at once, the digest no longer matches, and the entry is ignored.
     writeFileSync(slot.path, Buffer.concat([digestOf(slot, body), body]), { mode: 0o600 });
   } catch {
     // The disk is full or read-only. The next start is only slower.

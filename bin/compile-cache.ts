@@ -1,6 +1,6 @@
 /*
- * Node.js runs whatever it finds in its compile cache, so whoever can write there can run code as this user. Its default
- * directory is shared by all users of a machine, and belongs to the first one who creates it.
+ * Node.js runs whatever it finds in its compile cache, so anyone who can write to the cache can run code as this user.
+ * The default cache directory is unsafe: all users of a machine share it, and it belongs to whoever creates it first.
  */
 import { lstatSync, mkdirSync, realpathSync } from 'node:fs';
 import module from 'node:module';
@@ -8,7 +8,7 @@ import { homedir, tmpdir } from 'node:os';
 import { dirname, join, sep } from 'node:path';
 
 const WRITABLE_BY_OTHERS = 0o022;
-/** In such a directory, as in /tmp, only the owner of an entry may replace it. */
+/** The sticky bit. In a directory that has it, such as /tmp, a user cannot replace the entries of another user. */
 const STICKY = 0o1000;
 
 /**
@@ -18,7 +18,7 @@ const STICKY = 0o1000;
 export function enablePrivateCompileCache(): string | undefined {
   try {
     const directory = privateDirectory();
-    // Deno lacks the function.
+    // Deno has no `enableCompileCache`.
     return directory && module.enableCompileCache?.(directory).directory;
   } catch {
     // The temporary directory is missing or read-only. The program only starts more slowly.
@@ -28,7 +28,7 @@ export function enablePrivateCompileCache(): string | undefined {
 
 function privateDirectory(): string | undefined {
   const uid = process.getuid?.();
-  // Windows has no modes to check, and protects a user's home directory.
+  // Windows has no file modes to check. It keeps a user's home directory private, so the cache must be inside that.
   if (uid === undefined)
     return tmpdir().startsWith(homedir() + sep) ? join(tmpdir(), 'raftline-compile-cache') : undefined;
   const parent = realpathSync(tmpdir());
@@ -40,7 +40,9 @@ function privateDirectory(): string | undefined {
   return isPrivate ? directory : undefined;
 }
 
-/** Whether no other user but root can replace this user's entries in a directory, or the directory itself. */
+/**
+ * Whether only this user and root can replace the user's entries in `directory`, or any directory on the path to it.
+ */
 function protectsEntries(directory: string, uid: number): boolean {
   const { uid: owner, mode } = lstatSync(directory);
   if (owner !== uid && owner !== 0) return false;

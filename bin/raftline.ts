@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { bundleFor } from './bundles.ts';
 import { enablePrivateCompileCache } from './compile-cache.ts';
 
-// An older Node.js would fail with a syntax error in the next bundle.
+// Check the version first, since an older Node.js would fail with a syntax error when it loads a bundle.
 const { node } = process.versions;
 if (Number.parseInt(node, 10) < 26) {
   process.stderr.write(`raftline: needs Node.js 26 or later, and this is ${node}: see https://nodejs.org\n`);
@@ -32,7 +32,10 @@ const BUNDLES = {
   program: () => import('./commands.ts'),
 };
 
-/** These start with each service or deployment, and run enough code to gain from a cache of their own. */
+/**
+ * The commands that `CachedLoader` loads. They run whenever a service starts or is deployed, and execute enough code
+ * for the cache to pay off.
+ */
 const CACHED_COMMANDS = ['env', 'render', 'apply'];
 
 interface Bundle {

@@ -1,7 +1,10 @@
 import { runInOwnProcess } from '../cli/program/own-process.ts';
 import { runSingleCommand } from '../cli/program/run-command.ts';
 
-/** Runs `env` or `render`. One of them starts each service and may stay beside it, so they have a small bundle. */
+/**
+ * Runs `env` or `render`. They have a small bundle of their own, because they run at each start of a service, and may
+ * keep running beside it.
+ */
 export function run(args: readonly string[]): Promise<number> {
   return runInOwnProcess(async prepare => {
     const command =

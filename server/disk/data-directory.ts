@@ -46,7 +46,10 @@ export interface DirectoryIdentity {
   readonly removed?: boolean;
   /** The index at which this node's state diverged from the majority's. The node must not run on this data. */
   readonly outvoted?: number;
-  /** A cluster knows this node by a different data directory, so the node may not vote until it is added again. */
+  /**
+   * Set if the node has lost an earlier data directory, whose id its cluster still expects. The node may not vote until
+   * it is added again.
+   */
   readonly lost?: boolean;
   /** The node bootstrapped its cluster from a `--nodes` that lists only itself, without consulting any peer. */
   readonly soleFounder?: boolean;
@@ -59,7 +62,7 @@ export interface DirectoryIdentity {
    * without support for this level rejects the directory, even a version that predates feature levels.
    */
   readonly level?: number;
-  /** Set while an operator pins the feature level. Earlier versions ignore this field, and drop it on rewrite. */
+  /** Set while an operator holds the feature level with `hold-level`. */
   readonly hold?: LevelHold;
 }
 

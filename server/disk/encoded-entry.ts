@@ -13,7 +13,10 @@ export class EncodedEntry implements Entry {
   readonly index: number;
   readonly term: number;
   readonly size: number;
-  /** Small records share the memory of Node's buffer pool. A `Buffer` for each would take more heap than this object. */
+  /**
+   * The memory that holds the record at `#offset`. Small records share Node's buffer pool. The entry keeps no `Buffer`,
+   * because a `Buffer` object would take more heap than the entry itself.
+   */
   readonly #memory: ArrayBufferLike;
   readonly #offset: number;
   line: string | undefined = undefined;

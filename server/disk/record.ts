@@ -102,7 +102,7 @@ export function encodeProposal(index: number, term: number, command: object): Pr
     return { command, size: bytes.length - 1, line: undefined, bytes };
   }
   const json = JSON.stringify([index, term, command]);
-  // Measuring the whole line would first copy its parts into one string.
+  // Add up the sizes of the line's parts. Measuring the whole line would make V8 copy the parts into one string.
   return {
     command,
     size: PREFIX_LENGTH + Buffer.byteLength(json),

@@ -51,8 +51,9 @@ export async function restore({ backup, data, id, nodes, aboveRev }: RestoreOpti
   const { state } = loaded;
   rebaseForNewCluster(state, loaded.head.configuration.origin, aboveRev);
   const nodeListId = deriveClusterId(nodes);
-  // Another `aboveRev` restores to a different revision, and an earlier version to a state that is not unstarted.
-  // Including both in the id ensures that such a member is rejected by the others.
+  // Members that have restored different states must reject each other, so they must get different cluster ids. The id
+  // therefore covers the revision, which depends on `aboveRev`. The word `unstarted` sets it apart from the id that a
+  // version before 0.15.0 computes, whose restored state differs.
   const idInput = `${loaded.hash} ${state.rev} unstarted ${nodeListId}`;
   const cluster = createHash('sha256').update(idInput).digest('hex').slice(0, 16);
   const { ancestor, firstMissing } = findExistingAncestor(target.path);
@@ -66,13 +67,14 @@ export async function restore({ backup, data, id, nodes, aboveRev }: RestoreOpti
     const { index, term } = loaded.head;
     const position = { index, term };
     const header = { ...position, configuration: initialConfiguration(nodes), base: position };
-    // Only `node.json` is staged, since the log and the snapshots may be on other disks. While it is staged, no node
-    // starts, and the other files are known to come from this restore.
+    // Only `node.json` is staged and renamed into place. The log and the snapshots may be on other disks, which a
+    // rename cannot cross, so they are written in place. While the staged file exists, no node starts on the directory,
+    // and a repeated restore knows that it may remove the other files.
     REAL_FILE_SYSTEM.makeDirectory(staging.path);
     staging.writeIdentity({ node: id, cluster, list: nodeListId, level: state.level });
     seedDirectory(target, header, state);
     target.changeOwner(owner);
-    // `changeOwner` follows no link to another disk.
+    // `changeOwner` does not follow a `log` or `snapshots` that is a symbolic link, so change the files in them too.
     for (const path of [firstMissing ?? staging.path, ...filesOf(target)]) chownRecursive(owner, path);
     REAL_FILE_SYSTEM.rename(staging.node, target.node);
     target.syncDirectory(target.path);
@@ -119,7 +121,10 @@ function removeInterruptedRestore(target: DataDirectory, staging: DataDirectory)
   rmSync(staging.path, options);
 }
 
-/** Those of `log` and `snapshots` that exist. They may be mount points or links, so a restore never removes them. */
+/**
+ * The paths of `log` and `snapshots`, if they exist. They may be mount points or links, so a restore never removes
+ * them.
+ */
 function subdirectoriesOf({ log, snapshots }: DataDirectory): string[] {
   return [log, snapshots].filter(path => statSync(path, { throwIfNoEntry: false })?.isDirectory());
 }
@@ -135,7 +140,9 @@ function contentOf(subdirectory: string): string[] {
     .map(name => join(subdirectory, name));
 }
 
-/** The names of a segment and of a snapshot, also while they are being written. */
+/**
+ * Matches the file name of a log segment or a snapshot, including the temporary name that it has while it is written.
+ */
 const RESTORED_FILE = /^\d+(?:-\d+)?\.ndjson(?:\.tmp)?$/;
 
 /** ext4 has this directory in the root of each file system. */

@@ -81,7 +81,8 @@ export class SnapshotSource implements SnapshotStream {
     // The feature level is stored as `format`, so that versions that do not support it reject the file.
     this.#firstRecord = value;
     const level = featureLevelOfImage(value);
-    // Version 0.14.0 would not skip revisions at the first `time` entry, so it must reject an unstarted state too.
+    // A freshly restored state is *unstarted*: its revisions must still skip ahead (see `new-cluster.ts`). Versions
+    // before 0.15.0 would not skip them, so such a snapshot gets a higher `format`, which those versions reject.
     const format = isUnstartedImage(value) ? { format: level + 1, unstarted: true } : { format: level };
     return { ...format, ...this.#header };
   }
@@ -233,7 +234,10 @@ export function loadSnapshot(
   });
 }
 
-/** Returns undefined if the heap is about to run out. The work starts here, so that no caller keeps its partial result. */
+/**
+ * Runs the work, or returns undefined if the heap is about to run out. It takes a function that starts the work, so
+ * that no caller holds a reference to the partial result, which can then be garbage-collected.
+ */
 function runWithinHeap<Result>(start: () => Work<Result>, heap: Heap): Result | undefined {
   const work = start();
   for (let step = work.next(); ; step = work.next()) {

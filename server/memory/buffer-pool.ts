@@ -1,16 +1,22 @@
 /*
- * Node.js cuts small buffers out of a shared pool, and one of them keeps its whole pool alive. The ledger counts only
- * the buffer.
+ * Node.js allocates small buffers as slices of a shared pool, and a single live slice keeps the whole pool in memory.
+ * The node's memory ledger counts only the slice, so long-lived slices would use memory that no limit covers.
  */
 
 const POOL_BYTES = 8_192;
 
-/** Node's pool has 64 KiB, and serves buffers of up to half that size, such as the write buffer of a connection. */
+/**
+ * Reduces the memory that one slice can keep alive. By default a pool has 64 KiB, and serves buffers of up to half that
+ * size, which includes the write buffer of a connection.
+ */
 export function shrinkBufferPool(): void {
   Buffer.poolSize = POOL_BYTES;
 }
 
-/** For bytes that a connection keeps for as long as its client is silent. */
+/**
+ * Copies bytes into memory of their own. Use it for incomplete input, which a connection keeps until its client sends
+ * the rest.
+ */
 export function copyOutsidePool(bytes: Buffer): Buffer {
   const copy = Buffer.allocUnsafeSlow(bytes.length);
   bytes.copy(copy);

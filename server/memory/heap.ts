@@ -11,11 +11,20 @@ const MAX_YOUNG_GENERATION_BYTES = 192 * MEBIBYTE;
 /** With a heap limit of at least this size, the young generation is negligible. */
 const LARGE_HEAP_BYTES = 4_096 * MEBIBYTE;
 const HEAP_MEASUREMENT_TIMEOUT_MS = 10_000;
-/** Blocking collections are at least this fraction of the heap apart, or they would take forever near the limit. */
+/**
+ * After a forced garbage collection, the heap must grow by this fraction of its capacity before the next one. Otherwise
+ * a nearly full node would do nothing but collect garbage.
+ */
 const MIN_COLLECTION_INTERVAL_RATIO = 0.015;
-/** Above this fraction of the heap, V8 compacts pages as far as it can. What then stays free in them may be lost. */
+/**
+ * Once the heap is this full, V8 compacts its pages as far as it can. Space that is still free inside the pages may
+ * then be unusable, so it counts as occupied.
+ */
 const COMPACTING_RATIO = 7 / 8;
-/** How long a lack of room is believed without a new collection. Otherwise each rejected request would cause one. */
+/**
+ * After a collection has found too little room, `hasRoom` refuses for this long without collecting again. Otherwise
+ * each rejected request would cause a collection.
+ */
 const SHORTAGE_MS = 500;
 
 let capacity: number | undefined;
@@ -25,8 +34,10 @@ let shortUntil = 0;
 
 /**
  * The size of V8's old space, set by `--max-old-space-size` or the container limit. It is the heap limit minus the
- * young generation, whose size depends on the V8 version, the machine and flags. A node asks for it before it opens
- * its data or a port, so the first call also sets the flags of V8.
+ * young generation, whose size depends on the V8 version, the machine and flags.
+ *
+ * The first call also sets V8's flags. That is early enough, because a node calls this before it opens its data or a
+ * port.
  */
 export function heapCapacity(): number {
   if (capacity === undefined) {
@@ -42,9 +53,11 @@ export function heapCapacity(): number {
 
 /** Node.js warns that changing a flag under running code may crash the process or lose data, so none is set later. */
 function setStartupFlags(): void {
-  // Only `gc()` tells at once whether a heap is full of garbage or of live objects. It appears only in new contexts.
+  // Only `gc()` can tell synchronously whether a heap is full of garbage or of live objects. The flag defines that
+  // function only in contexts that are created later (see `collect`).
   setFlagsFromString('--expose-gc');
-  // By default V8 aborts when a few collections in a row free little: a heap of 64 MiB at 95%. This flag lets it fill.
+  // By default V8 aborts when several collections in a row free little memory. With a heap of 64 MiB, that happens when
+  // it is 95% full. This flag lets the heap fill completely.
   setFlagsFromString('--no-detect-ineffective-gcs-near-heap-limit');
 }
 
@@ -57,8 +70,9 @@ function measureCapacity(): number | undefined {
   const script = `const { workerData } = require('node:worker_threads');
     workerData[0] = require('node:v8').getHeapStatistics().heap_size_limit / ${MEBIBYTE};
     Atomics.notify(workerData, 0);`;
-  // V8 reads these flags only when it creates a heap. The heap of this thread keeps its size.
-  // It aborts if the sizes of the heap and of both generations are set. That of the old space is then the one to keep.
+  // V8 reads these flags only when it creates a heap, so they affect the worker and not this thread. V8 aborts if the
+  // sizes of the whole heap, the old space and the young generation are all set. So if the user has set the size of the
+  // old space, clear the size of the whole heap.
   if (/--max[-_]old[-_]space[-_]size/.test([process.env.NODE_OPTIONS, ...process.execArgv].join(' ')))
     setFlagsFromString('--max-heap-size=0');
   setFlagsFromString('--max-semi-space-size=1');
@@ -94,7 +108,8 @@ export const PROCESS_HEAP: Heap = {
     return heapCapacity();
   },
 
-  // Version 0.8.0 admitted this much more, which is 5% of the keys in a heap of 64 MiB. No heap may hold less than it did.
+  // Data that a node admits beyond its usual share of the heap. Version 0.8.0 admitted this much more, which is 5% of
+  // the keys in a heap of 64 MiB, and the data that it stored must still fit in the same heap.
   extraStateBytes: 2_000_000,
 
   observe(listener) {
@@ -169,7 +184,7 @@ function slackBytes(): number {
   return Math.max(0, unusedBytes - usualSlackBytes());
 }
 
-/** The pages of any heap are this much larger than their objects, and the margins of a node allow for that. */
+/** The unused space that is normal in the pages of a heap. A node's memory margins already allow for it. */
 function usualSlackBytes(): number {
   return 3 * MEBIBYTE + 0.02 * heapCapacity();
 }
@@ -179,8 +194,8 @@ function oldSpaces(): HeapSpaceInfo[] {
 }
 
 /**
- * The size of all objects, garbage included. V8 limits the pages, however, and a string of 130 kB leaves half of its
- * page unused. So near the limit, the slack in the pages counts too.
+ * The size of all objects, garbage included. Near the heap limit, it also includes the unused space in V8's pages,
+ * since the limit applies to whole pages. That space can be large: a string of 130 kB leaves half of its page unused.
  */
 function occupiedBytes(): number {
   const { used_heap_size: objectBytes, total_heap_size: allPagesBytes } = getHeapStatistics();

@@ -6,12 +6,15 @@ import { PEER_MAY_BE_WEAK, STRENGTH_ADVICE } from '../../src/files/certificate-v
 /** TLS does not report whether the leaf or the CA certificate has expired. */
 const RENEWAL_HINT = 'renew the certificate with raftline certs, or rotate the CA (docs/guides/security.md)';
 
-/** OpenSSL checks the strength of its own chain only when it is about to send it. */
+/**
+ * The errors for a weak key or signature in this node's own certificate chain. OpenSSL reports them only when it is
+ * about to send the chain in a handshake, and not when it loads the files.
+ */
 const OWN_WEAKNESS_CODES = ['ERR_SSL_CA_KEY_TOO_SMALL', 'ERR_SSL_EE_KEY_TOO_SMALL', 'ERR_SSL_CA_MD_TOO_WEAK'];
 
 /**
- * Why the other side's certificate has failed verification, as text that follows the certificate's name. Undefined for
- * any other error. `usage` is what that side needs for its role in the handshake.
+ * Why the other side's certificate has failed verification, or undefined for any other error. The text continues a
+ * sentence that starts with the certificate's name. `usage` is the extended key usage that the certificate needs.
  */
 function describeVerificationError(code: string, usage: 'clientAuth' | 'serverAuth'): string | undefined {
   if (code === 'CERT_HAS_EXPIRED') return `or its CA has expired: ${RENEWAL_HINT}`;
@@ -22,8 +25,8 @@ function describeVerificationError(code: string, usage: 'clientAuth' | 'serverAu
 }
 
 /**
- * What is wrong with the certificate of a connection that this node has accepted, as text that follows the
- * certificate's name. Undefined if it was verified.
+ * What is wrong with the certificate on an accepted connection, or undefined if it was verified. The text continues a
+ * sentence that starts with the certificate's name.
  */
 export function describeCallerCertificate(socket: Socket): string | undefined {
   const { authorized, authorizationError } = socket as TLSSocket;
@@ -31,13 +34,16 @@ export function describeCallerCertificate(socket: Socket): string | undefined {
   if ((socket as TLSSocket).getPeerX509Certificate() === undefined)
     return 'is missing: give one with --tls-cert and --tls-key';
   const code = String(authorizationError);
-  // Node.js has no code for a weak key or signature, and tells a server nothing but the code.
+  // Node.js reports a weak key or signature as UNSPECIFIED, and gives a server no message with more detail.
   if (code === 'UNSPECIFIED')
     return `or its CA is too weak, or breaks a constraint of the CA: ${STRENGTH_ADVICE}`;
   return describeVerificationError(code, 'clientAuth') ?? `fails verification (${code})`;
 }
 
-/** If a handshake has failed because OpenSSL would not send this node's own chain: text that follows its name. */
+/**
+ * Describes a handshake that has failed because this node's own certificate chain is too weak; undefined for any other
+ * error. The text continues a sentence that starts with the certificate's name.
+ */
 export function describeOwnWeakness({ code = '' }: NodeJS.ErrnoException): string | undefined {
   if (!OWN_WEAKNESS_CODES.includes(code)) return undefined;
   return `or its CA is too weak for OpenSSL (${code}): ${STRENGTH_ADVICE}`;

@@ -76,15 +76,18 @@ export interface ServerOptions {
 }
 
 const SWEEP_INTERVAL_MS = 50;
-/** A request that fails takes memory until its reply is sent, so the timeouts of a burst are spread over sweeps. */
+/**
+ * The most requests that one sweep times out. Each error reply takes memory until it is sent, so the timeouts of a
+ * burst are spread over several sweeps.
+ */
 const TIMEOUTS_PER_SWEEP = 2_048;
 /** Reserved for peers, so that clients cannot partition a cluster by using up its connections. */
 const RESERVED_PEER_CONNECTIONS = 32;
 /** File descriptors reserved for the node's own files. */
 const RESERVED_DESCRIPTORS = 64;
-/** Beyond this many connections, a further one needs room on the heap. */
+/** Up to this many connections are admitted without checking for room on the heap. */
 const ALWAYS_FITTING_CONNECTIONS = 256;
-/** How many connections whose first stream has to wait are closed between two sweeps. */
+/** The most connections that `admitFirstStream` closes between two sweeps. */
 const CLOSINGS_PER_SWEEP = 128;
 /** The estimated memory of a TLS connection, most of which is outside the V8 heap. */
 const BYTES_PER_TLS_CONNECTION = 65_536;
@@ -136,7 +139,10 @@ export abstract class Frontend {
   #onClientsClosed: (() => void) | undefined;
   #sweepTimer: Timer | undefined;
   #port: number | undefined;
-  /** The state of access control for which the connections were last checked. A new user raises `lastId`. */
+  /**
+   * The state of access control when the connections were last checked against it. A change of `lastId` shows that a
+   * user was created.
+   */
   #checkedAccess = { isOn: false, lastId: 0 };
   /** How many more connections `admitFirstStream` may close before the next sweep. */
   #closingsLeft = CLOSINGS_PER_SWEEP;
@@ -160,7 +166,7 @@ export abstract class Frontend {
 
   protected abstract acceptLines(connection: ClientConnection): ConnectionHandler;
 
-  /** Tells this run of the node from every other. */
+  /** A random id that changes at each start of the node. */
   readonly incarnation = randomBytes(8).toString('hex');
 
   /** Seconds since the process started, which is when the monotonic clock was at 0. */
@@ -318,8 +324,9 @@ export abstract class Frontend {
   }
 
   /**
-   * Every connection may hold a call, whatever the accounts say, so thousands of them can fill a small heap. While it is
-   * short, a connection that is about to take more memory counts as over the connection limit.
+   * Treats a connection as over the connection limit if the heap has no room for it. Called when the connection is
+   * about to take more memory. Every connection may have one request in progress even if the memory budgets are used
+   * up, so thousands of connections could fill a small heap.
    */
   limitByHeap(connection: ClientConnection): void {
     const speaksLines = connection.role === 'client' && connection.protocol === 'lines';
@@ -328,8 +335,9 @@ export abstract class Frontend {
   }
 
   /**
-   * Returns whether the heap has room for the first stream of an HTTP/2 connection. Idle connections may be what fills
-   * it, so some of those that have to wait are closed. Closing all at once would take memory too.
+   * Returns whether the heap has room for the first stream of an HTTP/2 connection. If it has none, the connection
+   * waits or is closed. Some are closed because idle connections may be what fills the heap, but only a few in each
+   * sweep, since closing takes memory too.
    */
   admitFirstStream({ socket }: ClientConnection): boolean {
     if (this.#hasRoomForConnection()) return true;
@@ -340,7 +348,10 @@ export abstract class Frontend {
     return false;
   }
 
-  /** A connection is lasting work. But one of the line protocol is small, and an operator needs one. */
+  /**
+   * A connection keeps its memory for a long time, so it is admitted only if the heap has a reserve to spare. A client
+   * of the line protocol needs no reserve: its connection is small, and an operator must be able to reach a full node.
+   */
   #hasRoomForConnection(speaksLines = false): boolean {
     if (this.#connections.size <= ALWAYS_FITTING_CONNECTIONS) return true;
     return hasRoom(speaksLines ? 0 : this.flowControl.heapGuard.spareBytes);

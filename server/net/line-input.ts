@@ -106,7 +106,10 @@ export class LineBuffer {
     return (length > this.#maxLineBytes && this.maxBytesOfLongLine?.(start)) || this.#maxLineBytes;
   }
 
-  /** The buffer doubles, so that each byte is copied only a few times. A pooled one would keep its pool alive. */
+  /**
+   * Doubles the buffer, so that each byte is copied only a few times. The buffer is allocated outside Node's buffer
+   * pool, since a slice would keep the whole pool in memory.
+   */
   #grow(length: number, limit: number): boolean {
     const size = Math.max(length, Math.min(this.#partialLine.length * 2, limit));
     const reservedBytes = Math.max(0, size - UNBUDGETED_BYTES);
@@ -183,7 +186,7 @@ export class LineInput {
   readonly #buffer: LineBuffer;
   /** Complete lines that have yet to be decoded: the rest of one packet, since a paused source sends no more. */
   readonly #undecoded: { readonly lines: Buffer; readonly isAsciiOnly: boolean; start: number }[] = [];
-  /** The lines before those, decoded. */
+  /** The decoded lines, which precede those in `#undecoded`. */
   #text = '';
   /** The same lines as bytes, if the sender is trusted and each character is one byte. */
   #bytes: Buffer | undefined;
@@ -327,7 +330,10 @@ export class LineInput {
   }
 }
 
-/** A line that exceeds `DECODED_BYTES` is decoded alone, since the one before it may cause a pause. */
+/**
+ * Where the next batch of lines ends. A line longer than `DECODED_BYTES` is a batch of its own. Otherwise it would wait
+ * on the heap if an earlier line of its batch paused the connection.
+ */
 function endOfLinesToDecode(lines: Buffer, start: number): number {
   if (lines.length - start <= DECODED_BYTES) return lines.length;
   const end = lines.lastIndexOf(NEWLINE, start + DECODED_BYTES) + 1;

@@ -329,8 +329,8 @@ export class PeerAuthenticator implements PeerAcceptor {
     if (handshake.asks !== true) return this.#acceptor.accept(handshake, connection);
     const outcome = { ok: true, rev: 0 } as const;
     if (isAuthenticated) return { outcome, clientNode: String(handshake.from) };
-    // An unauthenticated caller continues as an ordinary client, to which access control denies `status`. It could
-    // connect as a peer, though, so it may learn which node this is.
+    // An unauthenticated caller continues as an ordinary client, so access control denies it `status`. This node would
+    // accept the same caller as a peer, though, so the reply may tell it the node's identity.
     return { outcome: { ...outcome, ...this.#acceptor.identifyTo?.(handshake) }, isUnfinished: true };
   }
 }

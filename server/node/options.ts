@@ -85,7 +85,7 @@ export interface RunningNode extends ListenAddresses {
   onMemberState?(listener: (state: MemberState) => void): void;
   /** From stage 2 on. */
   readonly inspector?: NodeInspector;
-  /** The stages without a log do not set it. */
+  /** The node's ports and connections. Only the stages with a log expose them. */
   readonly frontend?: Frontend;
   /** Drains the pending requests, and closes all connections and files. */
   close(): Promise<void>;

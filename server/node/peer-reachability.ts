@@ -10,9 +10,9 @@ interface Links extends Pick<Connections, 'isUp' | 'isRejected'> {
 }
 
 /**
- * Tells a peer whose name or address does not work from one that is down. An open connection from the peer is not
- * enough, since a frozen process or a power failure leaves one behind. The peer must also have connected or sent a
- * message while the link to it was down.
+ * Distinguishes a running peer whose name or address does not work from a peer that is down. An open connection from
+ * the peer does not prove that it runs, since a frozen process or a power failure leaves the connection open. The peer
+ * must also have connected or sent a message while this node's link to it was down.
  */
 export class PeerReachability implements Connections {
   readonly #id: string;
@@ -83,7 +83,10 @@ export class PeerReachability implements Connections {
   }
 }
 
-/** Docker and Kubernetes withdraw the name of a stopped container, so DNS need not be at fault. */
+/**
+ * The notice for a peer whose host name does not resolve. The cause may be a stopped peer and not DNS, since Docker and
+ * Kubernetes remove the name of a stopped container.
+ */
 export function unresolvedNotice(
   node: string,
   { id, address, reason }: Pick<DialFailure, 'id' | 'address' | 'reason'>,

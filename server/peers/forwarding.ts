@@ -40,15 +40,19 @@ function numberOfTicket(node: string, ticket: string): number | undefined {
 }
 
 const DEPOSED_LEADER_TIMEOUT_MS = 1_000;
-/** A former leader is silent once it has sent nothing for this part of that timeout. One that hands over is heard sooner. */
+/**
+ * A former leader counts as silent once it has sent nothing for this fraction of `deposedTimeoutMs`. A leader that
+ * hands over its leadership in an orderly way is normally heard from sooner.
+ */
 const SILENCE_RATIO = 1 / 4;
 /**
- * The leader needs about 1 KiB for even the smallest request, and its heap is probably as large as this node's. So the
- * window holds at most one request for this much heap, but always a few thousand.
+ * The forwarding window also limits the number of requests in flight, since the leader needs about 1 KiB for even the
+ * smallest request. The leader's heap is probably as large as this node's. So the window allows one request for this
+ * many bytes of this node's heap, and at least `MIN_WINDOW_REQUESTS`.
  */
 const HEAP_BYTES_PER_WINDOW_REQUEST = 16_384;
 const MIN_WINDOW_REQUESTS = 4_096;
-/** This many requests from other nodes fit into the margins of any heap. */
+/** Up to this many pending requests from other nodes are admitted without checking for room on the heap. */
 const ALWAYS_FITTING_REQUESTS = 1_024;
 
 /** Executes the requests that other nodes forward, and estimates the replies to those that this node forwards. */
@@ -70,7 +74,7 @@ interface ForwardedRequest {
   readonly terms: WriteTerms;
   /** When this node noticed that the target is no longer the leader. */
   deposedAt: number | undefined;
-  /** When the target first replaced the connection that carries its replies, after the request was sent. */
+  /** When the target first reconnected to this node after the request was sent (see `onPeerAccepted`). */
   reconnectedAt: number | undefined;
   /** The size of the request and its estimated reply, while it counts against the window. */
   bytes: number;
@@ -80,7 +84,9 @@ interface ForwardedRequest {
 export interface StrandedRequest {
   readonly formerLeader: string;
   readonly responder: Responder;
-  /** Leaves the reply to the caller. The former leader's reply is then ignored. */
+  /**
+   * Stops tracking the write, so the caller must now reply to the client. A late reply of the former leader is ignored.
+   */
   withdraw(): void;
 }
 
@@ -102,7 +108,7 @@ export class RequestForwarder {
   readonly #heardAt = new Map<string, number>();
   readonly #heapGuard: HeapGuard;
   readonly #deposedTimeoutMs: number;
-  /** The least that a request counts towards the window. */
+  /** The minimum size that a request is charged against the forwarding window. */
   readonly #minRequestBytes: number;
   #lastRequestNumber: number;
 
@@ -282,8 +288,10 @@ export class RequestForwarder {
   }
 
   /**
-   * Replies travel on the peer's own connection, which can break while the link to it stays up. A reply that was not
-   * lost with the old connection follows soon, so `sweep` waits for it as long as for that of a former leader.
+   * Called when a peer has opened a new connection to this node. Requests travel on this node's connection to the peer,
+   * but replies travel on the peer's connection to this node. So replies may have been lost although no link went down
+   * here. A reply that was not lost arrives soon, so `sweep` fails the requests that have no reply after
+   * `deposedTimeoutMs`.
    */
   onPeerAccepted(peer: string): void {
     for (const [number, forwarded] of this.#pending)
@@ -305,7 +313,8 @@ export class RequestForwarder {
     const rejected: ForwardedRequest[] = [];
     for (const [number, forwarded] of this.#pending) {
       const { to, request, responder } = forwarded;
-      // Only writes are always meant for a leader. `hold-level` also goes to followers, which are normally silent.
+      // Skip requests that are not writes. For example, `hold-level` is also sent to followers, and it is normal not to
+      // hear from a follower.
       if (to.id === leader || !isOfKind(request, 'change')) continue;
       if ((this.#heardAt.get(to.id) ?? silentSince) > silentSince) continue;
       if (this.#unsent.has(number)) {
@@ -336,7 +345,10 @@ export class RequestForwarder {
     forwarded.responder.reply(failed(failure('LEADER_LOST', `${reason}; ${hint}`, { definite: !isWrite })));
   }
 
-  /** No account limits the queued requests of clients that have gone, so at most a window's worth of them is still sent. */
+  /**
+   * Drops queued requests whose clients have disconnected or cancelled them, since no memory budget covers those any
+   * more. The first of them are still sent, up to the size of one forwarding window.
+   */
   #dropAbandoned(): void {
     let keptBytes = 0;
     for (const number of this.#unsent) {

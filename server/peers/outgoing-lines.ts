@@ -105,7 +105,8 @@ class OutgoingLines implements OutgoingConnection {
 
 /** Writes a batch in one system call. Long lines are already bytes, and are not copied. */
 function writeFrames(socket: Socket, messages: readonly EncodedFrame[], done: () => void): void {
-  // Text would wait on the heap, where its escapes can take twelve times the memory of the values that it encodes.
+  // If the write has to queue, convert its text to bytes. A queued string would stay on the heap, where JSON escapes
+  // can make it twelve times as large as the values that it encodes.
   const isQueued = socket.writableLength > 0;
   const chunkOf = (text: string): string | Buffer => (isQueued ? Buffer.from(text) : text);
   if (messages.every(message => typeof message === 'string')) {

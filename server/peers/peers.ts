@@ -113,13 +113,19 @@ export interface PeersOptions {
   readonly onRemoved?: () => void;
 }
 
-/** Enough to replace a leader to which its followers can no longer connect, even after a split vote or two. */
+/**
+ * How long a link must be down before replies bypass it (see `#replyOnInbound`). The delay lets the followers replace a
+ * leader to which they can no longer connect, even after a split vote or two.
+ */
 const ELECTION_TIMEOUTS_BEFORE_BYPASS = 8;
 
 interface OutboundLink {
   readonly address: string;
   readonly link: PeerLink;
-  /** From when replies take the peer's connection instead, if they can. Undefined while the link is up. */
+  /**
+   * The time from which replies bypass this link, and use the peer's connection to this node if the transport allows
+   * that. Undefined while the link is up.
+   */
   bypassedFrom: number | undefined;
   /** The address of this node when the link last came up. */
   announcedAddress?: string | undefined;
@@ -163,7 +169,10 @@ export class Peers<Message> implements Transport<Message> {
   readonly #incarnation = randomBytes(8).toString('hex');
   readonly #links = new Map<string, OutboundLink>();
   readonly #inbound = new Map<string, InboundConnection>();
-  /** They outlast the connections, and so does a stall. */
+  /**
+   * One detector for each peer. It is kept when the peer reconnects, since the stall may continue on the new
+   * connection.
+   */
   readonly #stallDetectors = new Map<string, StallDetector>();
   /** The nodes to dial, and where each listens. */
   #contacts: Readonly<Record<string, string>> = {};
@@ -211,8 +220,10 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   /**
-   * Where to dial a node; undefined if it is not to be dialled. This node's log may be older than a move, and it cannot
-   * catch up without replying to the leader. So a peer with a newer configuration knows its own address better.
+   * The address at which to dial a node; undefined if it is not to be dialled.
+   *
+   * If the peer has a newer configuration than this node, the address in its handshake wins. The peer may have moved in
+   * a log entry that this node lacks. If that peer is the leader, this node cannot catch up until it can reply to it.
    */
   #addressOf(id: string): string | undefined {
     const listed = getOwn(this.#contacts, id);
@@ -337,7 +348,8 @@ export class Peers<Message> implements Transport<Message> {
     const outbound = this.#links.get(to);
     if (this.#isBypassed(outbound) && this.#replyOnInbound(to, frame)) return true;
     if (outbound?.link.send(frame) === true) return true;
-    // Nothing resends this reply. The peer stops waiting for it when the connection of its request closes.
+    // The reply to a forwarded request was dropped, and nothing resends it. Close the connection on which the request
+    // arrived, so that the peer fails the request and does not wait for its deadline.
     if (frame.header.type === 'forwarded') disconnect(this.#inbound.get(to));
     return false;
   }
@@ -357,8 +369,9 @@ export class Peers<Message> implements Transport<Message> {
   }
 
   /**
-   * Over gRPC, a node that cannot connect to a peer, for example behind a firewall or at a new address, replies on the
-   * peer's connection. Other replies must not go there: they would hide a link that has stalled or has just broken.
+   * Sends a reply on the peer's connection to this node, which only gRPC allows. This is for a node that cannot connect
+   * to the peer, for example because of a firewall or a new address. It must not be used otherwise, since it would hide
+   * a link that has stalled or has just broken.
    */
   #replyOnInbound(to: string, frame: Frame): boolean {
     const inbound = this.#inbound.get(to);
@@ -436,7 +449,8 @@ export class Peers<Message> implements Transport<Message> {
       frameCount: 0,
       member: typeof member === 'number' ? member : 0,
       address: dialableCaller(handshake)?.address,
-      // A failed machine's connection stays open for a while. Do not send its data-directory id to its replacement.
+      // The connection of a failed machine stays open for a while. If a new node has replaced it, this node must not
+      // tell the new node that it expects the old data-directory id.
       instance: () => (typeof instance === 'string' && !isReplaced() ? instance : undefined),
     };
     this.#inbound.set(from, main);
@@ -470,11 +484,15 @@ export class Peers<Message> implements Transport<Message> {
     };
   }
 
-  /** Whether a control message has overtaken frames that are stuck. */
+  /**
+   * Whether a control message has arrived while earlier frames are stuck on the peer's main connection. Such a message
+   * is dropped, since it would make a peer that cannot replicate look healthy.
+   */
   #isAheadOfStall(from: string, main: InboundConnection, { header: { type, sent } }: ReceivedFrame): boolean {
     const { clock } = this.#options;
     if (clock === undefined) return false;
-    // Acknowledgements are too frequent to carry the count, but they would satisfy CheckQuorum too.
+    // An `appended` message has no count of `sent` frames, because it is too frequent. It must still be dropped during
+    // a known stall, or it would satisfy the leader's CheckQuorum.
     if (type === 'appended') return this.#stallDetectors.get(from)?.isStalled(clock.now()) === true;
     const { bytesReceived } = main.connection;
     if (typeof sent !== 'number' || bytesReceived === undefined) return false;

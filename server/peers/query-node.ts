@@ -155,7 +155,8 @@ async function attemptQuery(node: TargetNode, request: object, attempt: Attempt)
       addresses.resolve(
         address => {
           if (isOver) return;
-          // The lookup has found the address count, which determines the time budget.
+          // Restart the timer. Each address of the name gets a share of the timeout, and their number is known only
+          // now.
           startTimer(timeoutMs => new Error(`no response within ${timeoutMs} ms`));
           socketOrTunnel = connectToNode(address, { platform, proxy }, onOpen, reject);
         },

@@ -18,7 +18,10 @@ export interface TransportListener<Message> {
    * connection never opened and nothing was sent.
    */
   onLinkDown(to: string, wasUp: boolean): void;
-  /** A peer has opened a new connection to this node. What it sent before may be lost, also if no link was down here. */
+  /**
+   * A peer has opened a new connection to this node. Messages on its previous connection may have been lost, even if
+   * `onLinkDown` was not called.
+   */
   onPeerAccepted?(from: string): void;
   /**
    * A node seems to have crashed: its connections in both directions are closed, and a new one was refused. Called

@@ -70,7 +70,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly requests: RequestRouter;
   readonly health: Health;
   readonly report: ReplicaReport;
-  /** For the simulator, which aims its faults at work in progress, and checks derived state against its source. */
+  /**
+   * Only for the simulator. It uses them to inject faults while work is in progress, and to check derived state against
+   * the state that it is derived from.
+   */
   readonly internals: Components & Pick<ReplicaContext, 'scheduler'>;
   readonly #state: State;
   readonly #context: ReplicaContext;
@@ -81,7 +84,10 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
   readonly #onClusterChange: (() => void) | undefined;
   readonly #onSweep: (() => void) | undefined;
   #isCycleScheduled = false;
-  /** A snapshot that started during recovery would make no progress, and keep all replaced data alive. */
+  /**
+   * Set while the log is replayed at startup. No snapshot may start meanwhile: it would make no progress until the
+   * replay ends, and would keep every overwritten value in memory.
+   */
   #isRecovering = false;
   #isStopped = false;
   /** The sequence numbers (`Batch.mark`) of the last batch passed to the storage, and of the last durable one. */
@@ -160,7 +166,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     }
   }
 
-  /** The leader resends the entries that a node drops for lack of memory. */
+  /** Whether this node can take the entries in a message now. Dropping them is safe, since the leader resends them. */
   #hasMemoryFor(message: Message): boolean {
     if (message.type !== 'append' || message.entries.length === 0) return true;
     return !this.#components.loader.isLoading && hasMemoryForEntries(message.entries, this.#context);
@@ -273,7 +279,8 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     reads.serveUpTo(this.#state.lastApplied);
     watches.afterReadyCycle();
 
-    // A small heap can fill between two sweeps. Reads add no data, so a cycle of only reads leaves this to the sweep.
+    // Check the memory in each cycle, since a small heap can fill between two sweeps. A cycle that only serves reads
+    // adds no data, so it skips the check.
     const hasReads = ready.reads.length > 0 || reads.isWaiting;
     const hasOnlyReads =
       hasReads && ready.entries.length + ready.snapshotChunks.length === 0 && !isChangingStore;
@@ -387,7 +394,7 @@ export class Replica implements TransportListener<NodeMessage>, StorageListener 
     if (this.#state.role !== 'leader') this.core.membership.markRemoved();
   }
 
-  /** Keeps the leader from choosing this node for its priority, since it is about to stop. */
+  /** Called before this node stops, so that the leader does not hand over to it because of its `--leader-priority`. */
   declineLeadership(): void {
     this.#components.preference.isStopping = true;
   }

@@ -73,7 +73,7 @@ export function viewOf({ state, election, membership }: LogCore & Partial<Chapte
   return {
     role,
     term,
-    // A fixed leader is stored as the vote of term 1, but nobody has voted.
+    // Before there are elections, the fixed leader is stored as the vote of term 1. Show no vote, since none was cast.
     votedFor: election?.timer === undefined ? null : votedFor,
     leader,
     ...(election?.timer && role !== 'leader' && { timer: election.timer }),

@@ -53,6 +53,9 @@ export function formatDay(time: number): string {
 export const STRENGTH_ADVICE =
   'an RSA key needs at least 2048 bits, and a signature a better hash than SHA-1';
 
-/** Describes the TLS alert `internal_error`, which is all that the other side learns of a weak chain. */
+/**
+ * Describes the TLS alert `internal_error`. A peer whose own certificate chain is too weak sends only this alert,
+ * without the reason.
+ */
 export const PEER_MAY_BE_WEAK =
   'aborted the TLS handshake, as it does if its certificate or its CA is too weak';

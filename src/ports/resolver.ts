@@ -2,7 +2,7 @@ import type { LookupAddress, lookup } from 'node:dns';
 import type { LookupFunction } from 'node:net';
 import type { Clock, Timer } from './clock.ts';
 
-/** After this long, the last good answer stands in for a lookup. */
+/** If a lookup takes longer than this, the addresses from the last successful lookup are used in the meantime. */
 const SLOW_LOOKUP_MS = 250;
 
 type Addresses = readonly [LookupAddress, ...LookupAddress[]];
@@ -17,13 +17,13 @@ interface Host {
 
 interface Answer {
   readonly addresses: Addresses;
-  /** Until then, it is used without a new lookup. */
+  /** Until this time, the addresses are used without a new lookup. */
   readonly freshUntil: number;
 }
 
 interface PendingLookup {
   readonly result: Promise<Addresses>;
-  /** The same, or the last good answer once the lookup has proved slow. */
+  /** Like `result`, but resolves with the last good answer, if there is one, after `SLOW_LOOKUP_MS`. */
   readonly promptResult: Promise<Addresses>;
 }
 
@@ -31,15 +31,17 @@ interface PendingLookup {
  * Resolves the host names of a process, for peers, gRPC and clients alike. It uses the system's lookup, so that hosts
  * files and search domains work.
  *
- * libuv runs two lookups at once, and cannot cancel one. If each attempt to connect started its own, one slow name would
- * soon delay all others without limit. So a name has one lookup in flight, which outlives the attempts that wait for it.
- * While that is slow, or if it fails for a temporary reason, the last good answer is used. That may be outdated, but a
- * node or a client that knows its cluster checks who has answered.
+ * libuv runs at most two lookups at once, and cannot cancel them. If each connection attempt started its own lookup,
+ * one slow name would soon delay all other names without limit. So each name has at most one lookup in flight, which
+ * continues even if the attempts that wait for it give up.
+ *
+ * If a lookup is slow, or fails for a temporary reason, the last good answer is used. An outdated address is safe,
+ * because a node or a client that knows its cluster checks who has answered.
  */
 export class Resolver {
   static readonly #byNetwork = new WeakMap<Network, Resolver>();
   readonly #lookups: Lookups;
-  /** For a new client: the names whose lookup it has waited for. */
+  /** Set only by `forNewClient`: the names for which this resolver has already waited for a lookup. */
   readonly #awaitedNames: Set<string> | undefined;
 
   private constructor(lookups: Lookups, awaitedNames?: Set<string>) {
@@ -53,8 +55,8 @@ export class Resolver {
   }
 
   /**
-   * A new client could not tell that the answer of an earlier one leads to another cluster by now. So its resolver waits
-   * for one lookup of each name, however long that takes.
+   * Returns a resolver that waits for one lookup of each name, however long that takes. An address that was cached for
+   * an earlier client may lead to another cluster by now, and a new client has no cluster id with which to notice that.
    */
   forNewClient(): Resolver {
     return new Resolver(this.#lookups, new Set());
@@ -86,7 +88,7 @@ class Lookups {
     this.#host = host;
   }
 
-  /** The last good answer stands in for a lookup that is slow. */
+  /** Resolves a name. If the lookup is slow or fails temporarily, returns the last good answer. */
   promptAnswer(name: string): Promise<Addresses> {
     const last = this.#answers.get(name);
     if (last !== undefined && this.#host.clock.now() < last.freshUntil)
@@ -94,7 +96,10 @@ class Lookups {
     return (this.#pending.get(name) ?? this.#startLookup(name)).promptResult;
   }
 
-  /** The last good answer stands in only for a lookup that has failed. */
+  /**
+   * Resolves a name, and waits for the lookup even if it is slow. Returns the last good answer only after a temporary
+   * failure.
+   */
   nextAnswer(name: string): Promise<Addresses> {
     return (this.#pending.get(name) ?? this.#startLookup(name)).result;
   }
@@ -121,8 +126,8 @@ class Lookups {
     const startedAt = clock.now();
     try {
       const addresses = await lookUpAll(network, name);
-      // A slow answer is good for as long as it took. A process waits for its lookups before it exits, so a short command
-      // must not start a second one.
+      // Cache the answer of a slow lookup for as long as the lookup took. Otherwise a short command could start a
+      // second slow lookup, and Node.js would wait for that before it exits.
       const elapsedMs = clock.now() - startedAt;
       const freshUntil = elapsedMs < SLOW_LOOKUP_MS ? 0 : clock.now() + elapsedMs;
       this.#answers.set(name, { addresses, freshUntil });

@@ -41,7 +41,10 @@ export interface Status {
   readonly cluster: string | null;
   /** From stage 4: the id of the node's data directory. */
   readonly instance?: string;
-  /** Changes at each start of the node, so it also tells a node from one that runs on a copy of its data directory. */
+  /**
+   * A random id that changes at each start. Unlike `instance`, it differs between a node and a second node that runs on
+   * a copy of its data directory.
+   */
   readonly incarnation?: string;
   /** From stage 4: distinguishes the cluster from others that were bootstrapped from the same node list. */
   readonly origin?: string;
@@ -68,7 +71,10 @@ export interface Status {
   readonly notice?: string;
   /** Set while something has made no progress for several seconds. A notice has the details. */
   readonly stalled?: readonly Stall[];
-  /** Set while the node cannot confirm that it has the latest changes. It checks that only once it has watchers. */
+  /**
+   * Set while the node cannot confirm that it has the latest changes. A node starts to check that only when it has
+   * watchers.
+   */
   readonly behind?: boolean;
   readonly leader: NodeAddress | null;
   readonly term: number;

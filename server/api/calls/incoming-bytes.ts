@@ -3,8 +3,9 @@ import { copyOutsidePool } from '../../memory/buffer-pool.ts';
 export const EMPTY_BUFFER = Buffer.alloc(0);
 
 /**
- * Buffers an incomplete message. The bytes are copied, since a slice would retain its whole chunk or pool. The
- * buffer doubles, so the cost stays linear however fragmented the message is.
+ * Buffers an incomplete message. The bytes are copied, since a slice would keep the whole received chunk or Node's
+ * buffer pool in memory. The buffer doubles when it is full, so the cost stays linear however fragmented the message
+ * is.
  */
 export class IncomingBytes {
   #buffer: Buffer = EMPTY_BUFFER;
