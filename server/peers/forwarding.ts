@@ -240,12 +240,11 @@ export class RequestForwarder {
         return;
       this.#transport.send(from, { type: 'forwarded', number, op: request.op, outcome });
     };
-    // `term` is 0 before stage 4, and for requests other than writes.
     const responder: Responder = {
       deadline: this.#clock.now() + timeoutMs,
       origin: {
         is: 'peer',
-        term: term === 0 ? undefined : term,
+        term,
         ticket,
         isOrdered: message.overtakes !== true,
         pipeline: message.pipeline ?? UNKNOWN_PIPELINE,

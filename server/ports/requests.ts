@@ -102,8 +102,8 @@ export interface ClientOrigin {
 
 export interface PeerOrigin {
   readonly is: 'peer';
-  /** Only the leader of this term may execute the write. Undefined for other requests, and from early versions. */
-  readonly term: number | undefined;
+  /** Only the leader of this term may execute the write. 0 before stage 4, and for other requests. */
+  readonly term: number;
   /** Set on a write whose results may exceed `LIMITS.line`. See `RequestForwarder.onApplied`. */
   readonly ticket: string | undefined;
   /** Whether the write must take effect after the earlier ones from its node. */

@@ -11,6 +11,6 @@ export function responderOf(fields: ResponderFields = {}): Responder {
   const origin: RequestOrigin =
     peer === undefined
       ? { is: 'client', identity: undefined, ...client }
-      : { is: 'peer', term: undefined, ticket: undefined, isOrdered: false, pipeline: 0, ...peer };
+      : { is: 'peer', term: 0, ticket: undefined, isOrdered: false, pipeline: 0, ...peer };
   return { deadline, origin, login, certificateName, reply };
 }

@@ -99,7 +99,7 @@ export class Writes {
     const { request, responder, until } = write;
     const { origin } = responder;
     const { role, term, leader, transfer } = state;
-    const isForAnotherTerm = origin.is === 'peer' && (origin.term ?? term) !== term;
+    const isForAnotherTerm = origin.is === 'peer' && origin.term !== term;
     const isLeader = role === 'leader' && !isForAnotherTerm;
     const mustQueue = this.#awaitingLeader.length > 0 && (request.forward !== false || role === 'leader');
     if (mustQueue || (isLeader && transfer !== undefined)) this.#awaitingLeader.push(write);

@@ -128,10 +128,10 @@ describe('writes at the leader', () => {
 
   it('a command carries the time, the login, the certificate name and the ticket only where they are needed', () => {
     node.propose(set('/first'));
-    node.propose(set('/a'), { login: 0, certificateName: 'web', peer: { ticket: 'n2 1' } });
+    node.propose(set('/a'), { login: 0, certificateName: 'web', peer: { term: 2, ticket: 'n2 1' } });
     node.turnAccessControlOn();
     node.propose(set('/b', { ttl: 1 }), { login: ROOT });
-    node.propose(LARGE_RESULT, { peer: { ticket: 'n2 2' } });
+    node.propose(LARGE_RESULT, { peer: { term: 2, ticket: 'n2 2' } });
     node.propose(LARGE_RESULT, { maxReplyBytes: 9 });
     node.propose(LARGE_RESULT);
     node.propose({ ...LARGE_RESULT, session: 1, seq: 1 }, { maxReplyBytes: 9 });
@@ -222,9 +222,9 @@ describe('writes at the leader', () => {
     expect(node.commands.map(({ key }) => key)).to.deep.equal(['/b']);
   });
 
-  it('a write that was forwarded for another term is rejected', () => {
+  it('a write that was forwarded for another term, or for none, is rejected', () => {
     const resultFor = (term: number) => node.submit(set('/a', { forward: false }), { peer: { term } }).result;
-    expect([1, 2].map(resultFor)).to.deep.equal(['NOT_LEADER', 'pending']);
+    expect([0, 1, 2].map(resultFor)).to.deep.equal(['NOT_LEADER', 'NOT_LEADER', 'pending']);
   });
 
   it('writes wait for the end of a leadership transfer, and then go to the new leader in order', () => {
