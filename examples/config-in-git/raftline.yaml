@@ -1,4 +1,5 @@
-# The example of docs/guides/config-in-git.md. Replace each RECIPIENT here, and each TOKEN in the other files.
+# The shop of docs/guides/config-in-git.md, with a third environment and a stricter schema.
+# Replace each RECIPIENT here, and each TOKEN in the other files.
 name: shop
 schema: schema.json
 encrypt: ['*password', '*Password', '*PASSWORD', '*_TOKEN', mailToken]

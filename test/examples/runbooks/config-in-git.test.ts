@@ -1,5 +1,5 @@
 import { execFile, spawnSync } from 'node:child_process';
-import { appendFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { expect } from 'chai';
 import { parse } from 'yaml';
@@ -11,7 +11,6 @@ import { skip } from '../../shared/skip.ts';
 import { TestCluster } from '../../shared/test-cluster.ts';
 import { Runbook } from './runbook.ts';
 
-const ENVIRONMENTS = ['development', 'staging', 'production'];
 /** Of every user. */
 const PASSWORD = 'correct horse';
 /** Every secret starts with this. */
@@ -41,6 +40,8 @@ long.describe('the guide to configuration in git', function () {
       PATH: cluster.temporaryDirectory + delimiter + process.env.PATH,
       HOME: cluster.temporaryDirectory,
       PROGRAM,
+      npm_config_prefix: cluster.temporaryDirectory,
+      npm_config_update_notifier: 'false',
       RAFTLINE_ADDRESS: cluster.addresses.join(),
       RAFTLINE_TLS_CA: certificates.path('ca.crt'),
       RAFTLINE_USER: user,
@@ -93,11 +94,32 @@ long.describe('the guide to configuration in git', function () {
     if (spawnSync('git', ['--version']).error !== undefined) skip(this, 'needs git');
     writeFileSync(cluster.path('raftline'), '#!/bin/sh\nexec node "$PROGRAM" "$@"\n', { mode: 0o755 });
     cluster.write('.gitconfig', '[user]\nname = test\nemail = test@example.com\n');
+    mkdirSync(pathOf(''));
+    // This is where npm installs a package globally.
+    mkdirSync(cluster.path('lib/node_modules'), { recursive: true });
+    symlinkSync(PACKAGE.directory, cluster.path('lib/node_modules/raftline'), 'junction');
+  });
+
+  async function copyExample() {
     cpSync(join(PACKAGE.directory, 'examples/config-in-git'), pathOf(''), { recursive: true });
     await sh('git init -b main');
+  }
+
+  it('its example can be applied once the placeholders are replaced', async () => {
+    await copyExample();
+    await cluster.bootstrapPinned(1);
+    const recipient = await sh('raftline secrets keygen ~/shop.key');
+    replace('raftline.yaml', /\[RECIPIENT\]/g, `[${recipient}]`);
+    for (const name of ['development', 'staging', 'production']) replace(`${name}.yaml`, 'TOKEN', SECRET);
+    const output = await sh(
+      'unset RAFTLINE_TLS_CA && raftline secrets encrypt --write && raftline apply',
+      '',
+    );
+    expect(output).to.include('of 5 layers changed');
   });
 
   it('its hook checks the staged commit of a submodule', async () => {
+    await copyExample();
     await sh('git init -b main "shared files"');
     writeFileSync(pathOf('raftline.yaml'), 'layers:\n  /app/: { file: shared files/app.yaml }\n');
     const commitLayer = (text: string) =>
@@ -110,6 +132,7 @@ long.describe('the guide to configuration in git', function () {
   });
 
   it("its hook checks the manifest in each service's directory", async () => {
+    await copyExample();
     await sh('rm *.yaml && git config core.hooksPath .githooks');
     for (const service of ['billing', 'web shop']) {
       mkdirSync(pathOf(service));
@@ -128,31 +151,60 @@ long.describe('the guide to configuration in git', function () {
       .launch('user', 'set', 'me', '--all', '--tls-ca', certificates.path('ca.crt'))
       .finish(PASSWORD);
     await sh('raftline access on');
-    let [recipient, render] = ['', ''];
+    let recipient = '';
+    const render = 'raftline render /shop/production/ --format yaml --identity ~/production.key';
     const production = async () => parse(await sh(render, 'shop'));
+    const db = { port: 5432, host: 'db.internal', password: `${SECRET}-production` };
 
-    await follow('Set up', async steps => {
-      for (const _ of ENVIRONMENTS) {
+    const schema = new Runbook('tutorial', 'Apply a file').listings.find(
+      ({ file }) => file === 'schema.json',
+    );
+    writeFileSync(pathOf('schema.json'), schema?.content ?? '');
+    await follow('Add environments', async ({ listings }) => {
+      for (const { file = '', content } of listings) writeFileSync(pathOf(file), content);
+    });
+    await follow('Encrypt the secrets', async steps => {
+      for (const name of ['staging', 'production']) {
         recipient = await sh(steps.next());
-        replace('raftline.yaml', '[RECIPIENT]', `[${recipient}]`);
+        replace('raftline.yaml', steps.quote(`${name.toUpperCase()}_KEY`), recipient);
+        replace(`${name}.yaml`, 'TOKEN', `${SECRET}-${name}`);
       }
-      for (const name of ENVIRONMENTS) replace(`${name}.yaml`, 'TOKEN', `${SECRET}-${name}`);
       await sh(steps.next(), '');
-      await sh(steps.next());
-      render = steps.next();
+    });
+    await follow('Apply the files', async steps => {
+      for (let count = 0; count < 4; count += 1) await sh(steps.next());
     });
     await follow('Review and merge', async steps => {
       for (let count = 0; count < 6; count += 1) await sh(steps.next(), 'me', PASSWORD);
+      await sh(`${steps.next()} && ${steps.next()}`);
       await sh(steps.next());
       await sh(steps.next());
       append('canary.yaml', `mailToken: ${SECRET}`);
       await sh('git add .');
       replace('canary.yaml', /mailToken.*\n/, '');
-      await expectResult(attempt('git commit -m first'), 1, 'canary.yaml:2: /shop/canary/mailToken matches');
-      await sh('RAFTLINE_PASSWORD= git commit --all -m first && git clone . ~/old-checkout');
+      await expectResult(attempt('git commit -m hook'), 1, 'canary.yaml:2: /shop/canary/mailToken matches');
+      await sh('RAFTLINE_PASSWORD= git commit --all -m hook && git clone . ~/old-checkout');
       expect((await attempt('raftline apply /shop/canary/', 'shop')).err).to.include(
         'add /.raftline-apply/shop/canary/',
       );
+    });
+    await follow('Run a service', async steps => {
+      const login = `cd ~/lib && unset RAFTLINE_PASSWORD && ${steps.next()}`;
+      const outputOf = async (line: string) => {
+        const { status, out, err } = await attempt(`${login} && ${line}`);
+        expect({ status, err }, line).to.deep.equal({ status: 0, err: '' });
+        return out;
+      };
+      const end = 'console.log(JSON.stringify(settings.db)); await client.close();';
+      cluster.write('shop.password', PASSWORD);
+      cluster.write('lib/shop.mjs', `${steps.listings[0]?.content}${end}`);
+      writeFileSync(cluster.path('lib/server'), '#!/bin/sh\necho $PAGESIZE $DB_PASSWORD', { mode: 0o755 });
+      expect(JSON.parse(await outputOf('node shop.mjs'))).to.deep.equal(db);
+      expect(await outputOf(steps.next())).to.equal(`20 ${db.password}\n`);
+      const rendered = await outputOf(`${steps.next()} >/dev/null && cat shop.json`);
+      expect(JSON.parse(rendered)).to.deep.equal({ pageSize: 20, db });
+      const caches = await outputOf('cat settings.json env.json');
+      expect(caches).to.include(db.host).and.not.to.include(SECRET);
     });
     await follow('Add or change a secret', async steps => {
       append('production.yaml', steps.quote('mailToken'));
@@ -163,7 +215,6 @@ long.describe('the guide to configuration in git', function () {
       await mergePullRequest();
       await sh(...job('deploy'));
       await expectResult(attempt('cd ~/old-checkout && raftline apply'), 1, 'which this checkout lacks');
-      const db = { port: 5432, host: 'pg.production.internal', password: `${SECRET}-production` };
       expect(await production()).to.deep.equal({ pageSize: 20, db, mailToken: SECRET });
     });
     // Each command is a process. A commit stops here, where the hook and both jobs have run.
@@ -173,33 +224,55 @@ long.describe('the guide to configuration in git', function () {
       append('canary.yaml', line);
       await merge();
       expect(parse(await sh(`${render} /shop/canary/`, 'shop'))).to.include({ pageSize: 50 });
-      replace('canary.yaml', line, '');
+      replace('canary.yaml', `${line}\n`, '');
       append('production.yaml', line);
       await merge();
     });
+    const badCommit = await sh('git rev-parse HEAD');
+    let badRev = 0;
     await follow('In an incident', async steps => {
+      expect(await sh(steps.next(), 'deployer')).to.include('pageSize\t50\t/shop/production/');
+      const changes = await sh(steps.next(), 'deployer');
+      badRev = Number(/\tdeployer\t(\d+)\tset\t\/shop\/production\/pageSize\t50/.exec(changes)?.[1]);
+    });
+    await follow('Roll back', async steps => {
+      const [diff, rollback] = [steps.next(), steps.next()];
+      const includeSecrets = steps.quote('--include-encrypted');
+      const at = (line: string, rev: number) => line.replace('REV', String(rev));
+      expect((await attempt(at(diff, badRev - 1), 'deployer')).out).to.include('~ pageSize: 20 -> 50');
+      await sh(at(rollback, badRev - 1), 'deployer');
+      expect(await production()).to.include({ pageSize: 20 });
+
       const { mod } = JSON.parse(await sh('raftline set /shop/common/db/port 5433 --json'));
-      const past = { REV: String(mod - 1) };
-      expect(await sh(steps.next())).to.include('db/port\t5433\t/shop/common/');
-      expect(await sh(steps.next())).to.include('/shop/common/db/port\t5433\t5432');
-      expect((await attempt(steps.next(past))).out).to.include('~ db/port: 5432 -> 5433');
-      const { err } = await attempt(steps.next(past));
+      const oneLayer = rollback.replace('/shop/', steps.quote('/shop/production/'));
+      const { err } = await attempt(at(oneLayer, mod - 1), 'deployer');
       expect(await sh(err.trim().split('\n').at(-1) ?? '')).to.include('~ db/port: 5433 -> 5432');
+
+      const setPassword = 'raftline set /shop/production/db/password -';
+      const changed = JSON.parse(await sh(`${setPassword} --json`, 'deployer', `${SECRET}-changed`));
+      await attempt(at(rollback, changed.mod - 1), 'deployer');
+      expect((await production()).db).to.include({ password: `${SECRET}-changed` });
+      await sh(`${at(rollback, changed.mod - 1)} ${includeSecrets}`, 'deployer');
+      expect((await production()).db).to.deep.equal(db);
     });
     await follow('Make an emergency change', async steps => {
-      const set = steps.next();
-      await sh(set);
-      const { status, err } = await attempt(...job('deploy'));
-      expect(err).to.include('production.yaml:5: /shop/production/pageSize was set in the store by me');
-      expect(status).to.equal(1);
-      expect(await sh(steps.next(), 'deployer')).to.include('~ pageSize: 10 -> 50');
-      await sh(set);
-      replace('production.yaml', 'pageSize: 50', steps.quote('pageSize'));
-      await merge();
+      cluster.write('new-password.txt', `${SECRET}-new\n`);
+      await sh(steps.next(), 'deployer');
+      await sh(steps.next(), 'deployer');
     });
-    await follow('Undo a change', async steps => {
-      await sh(steps.next());
-      expect(await sh(...job('deploy'))).to.include('~ pageSize: 10 -> 50');
+    await follow('Make git and the store agree', async steps => {
+      const drift = 'production.yaml:5: /shop/production/pageSize was set in the store by deployer';
+      await expectResult(attempt(...job('deploy')), 1, drift);
+      await sh(`git checkout -B change && ${steps.next({ COMMIT: badCommit })}`);
+      const { err } = await attempt(steps.next(), 'reviewer');
+      append('production.yaml', steps.quote('pageSize'));
+      replace('production.yaml', /password: .*/, `password: ${/encrypted:\S+/.exec(err)?.[0]}`);
+      await merge();
+      const agreed = { pageSize: 10, db: { ...db, password: `${SECRET}-new` }, mailToken: SECRET };
+      expect(await production()).to.deep.equal(agreed);
+
+      await sh('raftline set /shop/production/pageSize 5');
+      expect(await sh(steps.next(), 'deployer')).to.include('~ pageSize: 5 -> 10');
     });
     const oldRecipient = recipient;
     await sh('cp ~/production.key ~/old.key');
@@ -215,16 +288,16 @@ long.describe('the guide to configuration in git', function () {
       await mergePullRequest();
       expect(await attempt(...job('deploy'))).to.include({ status: 4 });
       await expectResult(attempt(steps.next()), 0, 'a recipient is dropped');
-      expect(await production()).to.include({ pageSize: 50, mailToken: SECRET });
+      expect(await production()).to.include({ pageSize: 10, mailToken: SECRET });
       expect(await attempt(render.replace('production.key', 'old.key'))).to.include({ status: 2 });
     });
     await follow('Remove a layer', async steps => {
-      replace('raftline.yaml', / {2}\/shop\/staging\/:\n( {4}.*\n)+/, '');
+      replace('raftline.yaml', / {2}\/shop\/staging\/:.*\n/, '');
       await openPullRequest();
       await expectResult(attempt(...job('review')), 0, 'warning: /shop/staging/ has left');
       await mergePullRequest();
       await expectResult(attempt(...job('deploy')), 0, 'warning: /shop/staging/ has left');
-      expect(await sh(steps.next())).to.include('- db/host: pg.staging.internal');
+      expect(await sh(steps.next())).to.include('- db/host: db.staging.internal');
       expect(await attempt('raftline get /shop/staging/db/host')).to.include({ status: 1 });
     });
     await follow('Several services', async steps => {

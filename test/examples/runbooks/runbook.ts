@@ -6,6 +6,8 @@ type Placeholders = Readonly<Record<string, string>>;
 export const NODES = 'n1=10.0.0.1:7001,n2=10.0.0.2:7001,n3=10.0.0.3:7001';
 export const DATA = '/var/lib/raftline';
 
+const LISTING = /(?:Save this as `([^`]+)`.*\n\n)?^```\w+\n([\s\S]*?)^```$/gm;
+
 export function readProjectFile(path: string): string {
   return readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8');
 }
@@ -17,8 +19,13 @@ function fillIn(text: string, values: Placeholders): string {
   return filled;
 }
 
-/** A section of a guide, up to the next heading. Its commands are the lines of code blocks, and `raftline …` in its text. */
+/**
+ * A section of a guide, up to the next heading. Its commands are the lines of code blocks without a language, and
+ * `raftline …` in its text.
+ */
 export class Runbook {
+  /** The code blocks that have a language, such as files and programs. */
+  readonly listings: { readonly file: string | undefined; readonly content: string }[] = [];
   readonly #commands: string[] = [];
   readonly #quotes: string[] = [];
 
@@ -31,7 +38,11 @@ export class Runbook {
       .split('\n')
       .filter(line => !line.startsWith('|') || line.startsWith(`| ${row ?? ''}`));
     if (row !== undefined) expect(section).to.include(`| ${row}`);
-    for (const [, block, quote] of lines.join('\n').matchAll(/```\n([^`]*)```|`([^`]+)`/g)) {
+    const text = lines.join('\n').replace(LISTING, (_, file: string | undefined, content: string) => {
+      this.listings.push({ file, content });
+      return '';
+    });
+    for (const [, block, quote] of text.matchAll(/```\n([^`]*)```|`([^`]+)`/g)) {
       if (block !== undefined) this.#commands.push(...block.trim().split(/\s*\n\s*/));
       else if (quote?.startsWith('raftline ')) this.#commands.push(quote);
       else if (quote !== undefined) this.#quotes.push(quote);
