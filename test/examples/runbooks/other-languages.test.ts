@@ -12,9 +12,9 @@ import { makeScratchDirectory } from '../../shared/scratch.ts';
 import { skip } from '../../shared/skip.ts';
 import { readProjectFile } from './runbook.ts';
 
-/** A file to save, commands, or commands with their output. */
+/** A file to save, or commands with their output. */
 const STEP =
-  /Save this as `(?<file>.+?)`.*\n\n```\w+\n(?<content>[\s\S]*?)^```$|^```sh\n(?<script>[\s\S]*?)\n```$|^```console\n(?<session>[\s\S]*?)^```$/gm;
+  /Save this as `(?<file>.+?)`.*\n\n```\w+\n(?<content>[\s\S]*?)^```$|^```console\n(?<session>[\s\S]*?)^```$/gm;
 const PASSWORD = 's3cret';
 
 long.describe('the guide to other languages', function () {
@@ -23,7 +23,6 @@ long.describe('the guide to other languages', function () {
   let project: string;
   let page: string;
   let env: NodeJS.ProcessEnv;
-  let recipient = '';
 
   function run(command: string, input = ''): string {
     const options = { cwd: project, env, input, encoding: 'utf8' } as const;
@@ -46,18 +45,32 @@ long.describe('the guide to other languages', function () {
     const section = page.split(/^#{2,} /m).find(text => text.startsWith(`${heading}\n`)) ?? '';
     const steps = [...section.matchAll(STEP)];
     expect(steps, `the steps of "${heading}"`).not.to.have.length(0);
-    for (const { groups: { file, content = '', script, session } = {} } of steps) {
-      if (file !== undefined) writeFileSync(join(project, file), content.replace('RECIPIENT', recipient));
-      for (const command of script?.split('\n') ?? []) {
-        if (command.startsWith('raftline serve ')) await start(command);
-        else if (command.includes(' keygen ')) recipient = /age1\w+/.exec(run(command))?.[0] ?? '';
-        else run(command, PASSWORD);
-      }
+    for (const { groups: { file, content = '', session } = {} } of steps) {
+      if (file !== undefined) writeFileSync(join(project, file), content);
       for (const step of session?.split(/^\$ /m).slice(1) ?? []) {
         const [command = '', ...expected] = step.split('\n');
         expect(run(command), command).to.equal(expected.join('\n'));
       }
     }
+  }
+
+  /** Stores the two files that the page shows, which it assumes to be applied. */
+  function applyLayers(): void {
+    const [common = '', production = ''] = [...page.matchAll(/^```yaml\n([\s\S]*?)^```$/gm)].map(
+      ([, text]) => text,
+    );
+    const recipient = /age1\w+/.exec(run('raftline secrets keygen production.key'))?.[0];
+    const manifest = `name: shop
+encrypt: ['*password']
+layers:
+  /shop/common/: { file: common.yaml }
+  /shop/production/: { file: production.yaml, base: /shop/common/, recipients: [${recipient}] }
+`;
+    writeFileSync(join(project, 'common.yaml'), common);
+    writeFileSync(join(project, 'production.yaml'), production.replace('encrypted:…', 'TOKEN'));
+    writeFileSync(join(project, 'raftline.yaml'), manifest);
+    run('raftline secrets encrypt /shop/production/db/password --write', PASSWORD);
+    run('raftline apply');
   }
 
   before(async function () {
@@ -78,12 +91,19 @@ long.describe('the guide to other languages', function () {
       RAFTLINE_LISTEN: address,
       RAFTLINE_ADDRESS: address,
     };
-    await follow('A service with layers and a secret');
+    await start(`raftline serve --temporary --etcd ${etcdAddress}`);
+    applyLayers();
   });
 
   after(async () => {
     for (const child of daemons.reverse()) if (child.kill()) await once(child, 'close');
     if (project !== undefined) rmSync(project, { recursive: true });
+  });
+
+  it('the first example prints a key as a variable', () => {
+    const [set = '', print = ''] = /^```sh\n([\s\S]*?)\n```$/m.exec(page)?.[1]?.split('\n') ?? [];
+    run(set);
+    expect(run(print)).to.equal('pg\n');
   });
 
   it('a Python program gets the merged layers and the secret as variables', () =>
