@@ -172,9 +172,8 @@ type StoreMethods = {
 /**
  * A client of one cluster. It connects on the first request.
  *
- * Requests are pipelined over one connection, so await one before sending the next if their order matters. Transient
- * failures are retried until the deadline when that is safe. Promises reject with a `ClientError`; if its `definite` is
- * false, the write may still have been applied.
+ * Requests are pipelined, so await one before you send the next if their order matters. A failed request rejects with a
+ * `ClientError`.
  */
 export class Client implements StoreMethods {
   readonly #root: RootContext;
@@ -189,9 +188,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Returns a client that prefixes all keys: `client.namespace('/app/').get('db')` reads `/app/db`. Its locks,
-   * elections and services are scoped to the namespace too. The two clients share a connection, and closing either
-   * closes both.
+   * Returns a client that prefixes all keys, locks, elections and services. Both clients share a connection, and
+   * closing either closes both.
    */
   namespace(prefix: string): Client {
     const context = new Namespace(this.#context, prefix);
@@ -199,14 +197,13 @@ export class Client implements StoreMethods {
     return new Client([], options);
   }
 
-  /** The address of the node that currently receives requests, such as `127.0.0.1:7001`. */
+  /** The node that currently receives the requests. */
   get address(): string {
     return this.#root.address;
   }
 
   /**
-   * Adds a listener for `connected`, `disconnected` or `leader` (the cluster's leader changed). Returns a function that
-   * removes the listener.
+   * Adds a listener for one of the `ClientEvents`. Returns a function that removes the listener.
    *
    *     client.on('disconnected', ({ address, reason }) => log.warn(`${address} ${reason}`));
    */
@@ -226,8 +223,7 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Reads several keys concurrently, and resolves with the results in the same order. Each read is linearizable. To
-   * read keys at a single revision, use `txn`.
+   * Reads several keys concurrently. To read them at a single revision, use `txn`.
    *
    *     const [host, port] = await client.getMany(['/db/host', '/db/port']);
    */
@@ -238,10 +234,7 @@ export class Client implements StoreMethods {
     return Promise.all(keys.map(key => this.get(key, options))) as never;
   }
 
-  /**
-   * Writes one key, and resolves once the write is durable on a majority. If a condition (`if`) fails, it rejects with
-   * CONFLICT and writes nothing.
-   */
+  /** Writes one key, and resolves once the write is durable on a majority. */
   set(key: string, value: string, options: SetOptions<LeaseId> = {}): Promise<SetReply> {
     const { if: conditions, prev, lease, keep, ttl, message, ...rest } = options;
     const fields = {
@@ -273,10 +266,7 @@ export class Client implements StoreMethods {
     }
   }
 
-  /**
-   * Atomically increments the number in a key, and resolves with the new number as `value`. A missing key counts as 0.
-   * Unlike transactions, concurrent calls never conflict.
-   */
+  /** Atomically increments the number in a key. A missing key counts as 0. */
   async add(key: string, by = 1, options: AddOptions = {}): Promise<AddReply> {
     const { if: conditions, prev, ttl, window, message, ...rest } = options;
     const fields = { key, by, if: conditions, prev, ttl, window, message } satisfies WithEvery<AddOptions>;
@@ -300,8 +290,7 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Reads and counts the keys from `key` to `to` (exclusive) at a single revision, sorted by `by`. `more` is true if
-   * the result was truncated by `limit` or by the maximum reply size.
+   * Reads the keys from `key` to `to` (exclusive) at a single revision. `more` is true if the result was truncated.
    *
    *     const { entries } = await client.range('/jobs/', { to: '/jobs0', by: 'create', limit: 1 });
    */
@@ -316,13 +305,10 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Iterates over the keys that begin with a prefix, in order; with `values: true`, over entries with value and
-   * revisions.
+   * Iterates in order over the keys with a prefix. `timeout` applies to each page. All pages are read at one revision,
+   * except with `depth`, or once that revision has been compacted. Outlines are left out.
    *
    *     for await (const { key, value } of client.list('/app/', { values: true })) …
-   *
-   * Keys are fetched in pages, and `timeout` applies to each page. All pages are read at one revision, except with
-   * `depth`, or once the history of that revision has been compacted. Outlines are left out, unless the prefix is empty.
    */
   list(prefix: string, options: ListOptions & { readonly values: true }): AsyncGenerator<Entry, void, void>;
   list(
@@ -336,10 +322,7 @@ export class Client implements StoreMethods {
     for await (const page of listPages(source, prefix, options)) yield* page.filter(isShown);
   }
 
-  /**
-   * Runs several operations atomically, in one revision: `then` if all conditions hold, otherwise `else`. In the reply,
-   * `succeeded` says which branch ran, and `results` has a typed result for each operation.
-   */
+  /** Runs `then` if all conditions hold, and otherwise `else`, atomically. */
   txn<const TxnRequest extends Txn>(
     transaction: TxnRequest,
     options?: WriteOptions,
@@ -353,9 +336,9 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Runs `work` as an optimistic transaction. Its writes commit in one revision, and only if no key that it read has
-   * changed since; otherwise `work` is retried, so it must have no other side effects. Throwing aborts the transaction.
-   * `timeout` (milliseconds) covers all attempts; when it expires, the promise rejects with TIMEOUT or CONFLICT.
+   * Runs `work` as an optimistic transaction. If a key that `work` has read changes before the commit, `work` runs
+   * again, so it must have no side effects. Throwing aborts the transaction. `timeout` covers all attempts, and ends
+   * them with TIMEOUT or CONFLICT.
    *
    *     await client.transaction(async tx => {
    *       const stock = Number(await tx.get('/stock'));
@@ -373,10 +356,9 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Iterates over the changes to all keys with a prefix, or to one `key`. Each revision is delivered exactly once,
-   * complete and in order, even across failovers. If the required history has been compacted, a `reset` update delivers
-   * all current entries instead. The watch starts on the first iteration. It ends on `break` or when the client is
-   * closed, and throws an AbortError when `signal` is aborted. Outlines are left out, as in `list`.
+   * Iterates over the changes to a prefix or one `key`, exactly once and in order, even across failovers. If the next
+   * revision has been compacted, a `reset` update delivers all current entries instead. The watch starts on the first
+   * iteration, and ends on `break` or `close`. Outlines are left out.
    *
    *     for await (const update of client.watch('/app/', { initial: true })) …
    */
@@ -397,25 +379,22 @@ export class Client implements StoreMethods {
     return this.#iterateUntilClosed(this.#decryptEach(filterUpdates(updates, isShown, options.progress)));
   }
 
-  /**
-   * Returns the changes to a key, oldest first, each with the previous value. Old history is compacted: `from` in the
-   * result is the first revision that is covered.
-   */
+  /** Returns the retained changes to a key, oldest first, each with the previous value. */
   history(key: string, options?: HistoryOptions): Promise<KeyHistory> {
     return history(this.#context, key, options);
   }
 
   /**
-   * Reads one key at an earlier revision; `value` is null if it did not exist then. Rejects with COMPACTED if the
-   * revision is no longer retained, and with FUTURE_REV if the store has not reached it.
+   * Reads one key at an earlier revision. Rejects with COMPACTED if the revision is no longer retained, and with
+   * FUTURE_REV if the store has not reached it.
    */
   getAt(key: string, rev: number, options?: CallOptions): Promise<Entry> {
     return this.#decrypt(getAt(this.#context, key, rev, options));
   }
 
   /**
-   * Iterates over the audit log for a prefix or one `key`, oldest first: each change with its time, its user and the
-   * previous value. Permission changes and failed logins are included if the client's user has all permissions.
+   * Iterates over the audit log of a prefix or one `key`, oldest first. An administrator also gets permission changes
+   * and failed logins.
    *
    *     for await (const { time, user, type } of client.changes('/app/', { since: yesterday })) …
    */
@@ -433,8 +412,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Iterates in order over the keys with a prefix as they were at an earlier revision or time. The result must fit in
-   * memory. Rejects with COMPACTED if that history is no longer retained. Outlines are left out, as in `list`.
+   * Iterates over the keys with a prefix as they were at a revision or time. The result must fit in memory. Rejects
+   * like `getAt`. Outlines are left out.
    *
    *     for await (const { key, value } of client.listAt('/app/', new Date('2026-12-22T18:00'))) …
    */
@@ -442,13 +421,7 @@ export class Client implements StoreMethods {
     return this.#decryptEach(listAt(this.#context, prefix, when, options));
   }
 
-  /**
-   * Compares the keys under a prefix with those under another prefix. If `other` is a revision or a time, compares them
-   * as they were then with how they are now. Keys with a lease are left out. Both states must fit in memory.
-   *
-   * Here and in plans, the `KeySelection` `/a` stands for `/a/` if it is paired with `/b/`. It is then rejected if `/a` is
-   * itself a key.
-   */
+  /** Compares two prefixes, or one prefix with its own state at a revision or time. Both states must fit in memory. */
   diff(
     keys: KeySelection,
     other: KeySelection | number | Date,
@@ -458,10 +431,9 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Plans to restore a prefix or a key as it was at a revision or time, and to remove the keys created since. Keys with
-   * a lease and excluded keys are left alone. Rejects with COMPACTED unless all other keys are known at that point, and
-   * with TOO_LARGE if the differences do not fit in one revision. Rejects with BAD_REQUEST if applications would not get
-   * their earlier values, because a base has changed too, unless the prefix begins with `only:`.
+   * Plans to restore a prefix or a key to its state at a revision or time. Rejects with COMPACTED if a needed version
+   * is gone, and with TOO_LARGE if the change does not fit in one revision. Rejects with BAD_REQUEST if a base has
+   * changed too, so that applications would not get their earlier values. `only:PREFIX` skips that check.
    *
    *     const plan = await client.planRollback('/production/', 41);
    *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });
@@ -471,8 +443,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Plans to copy the keys under one prefix to another, in one revision. Keys with a lease are left alone. A layer with a
-   * base needs a target with the same base, or without `prune` that base itself, unless `from` begins with `only:`.
+   * Plans to copy one prefix to another. If `from` is a layer with a base, `to` must have the same base. Without
+   * `prune`, `to` may also be that base. `only:PREFIX` skips this check.
    *
    *     const plan = await client.planPromote('/staging/', '/production/', { exclude: ['db/*'] });
    *     if ((await plan.diffId()) === approvedId) await plan.apply();
@@ -482,8 +454,7 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Plans to write values at paths below a prefix, in one revision. Null removes a key, and `prune` removes those that
-   * `values` does not have. Keys with a lease are left alone.
+   * Plans to write values below a prefix. Null removes a key.
    *
    *     const plan = await client.planUpdate('/app/', new Map([['db/host', 'pg2'], ['db/replica', null]]));
    */
@@ -496,8 +467,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Creates or changes the policy of a prefix. Settings that are omitted stay unchanged. With access control, this
-   * requires all permissions.
+   * Creates or changes the policy of a prefix, which requires an administrator. An omitted setting stays unchanged, and
+   * null or an empty list removes the setting.
    *
    *     await client.setPolicy('/production/', { keepVersions: 50, sensitive: ['db/password'] });
    */
@@ -505,10 +476,7 @@ export class Client implements StoreMethods {
     return setPolicy(this.#context, prefix, change, options);
   }
 
-  /**
-   * Checks the stored keys with a prefix against the schemas of their policies, or one `value` for a `key` without
-   * writing it. Resolves with at most one violation for each key.
-   */
+  /** Checks the keys with a prefix, or one proposed `value`, against the schemas of their policies. */
   validate(
     prefixOrEntry: string | { readonly key: string; readonly value: string },
     options?: CallOptions,
@@ -516,15 +484,12 @@ export class Client implements StoreMethods {
     return validate(this.#context, prefixOrEntry, options);
   }
 
-  /** Removes the policy of a prefix, and the versions that only it kept. Rejects with BAD_REQUEST if there is none. */
+  /** Removes a policy, and the versions that only this policy kept. Rejects with BAD_REQUEST if there is none. */
   removePolicy(prefix: string, options?: CallOptions): Promise<Success> {
     return this.#send('remove-policy', { prefix: this.#context.absoluteKey(prefix) }, options);
   }
 
-  /**
-   * Discards the versions that policies keep for one key or for all keys with a `prefix`, to free memory and quota.
-   * It requires all permissions. Current values are not affected. `purged` is the number of versions discarded.
-   */
+  /** Discards the past versions that policies keep for a key or a `prefix`. It requires an administrator. */
   purge(
     keyOrPrefix: string | { readonly prefix: string },
     options?: CallOptions,
@@ -533,12 +498,12 @@ export class Client implements StoreMethods {
     return this.#send('purge', target, options);
   }
 
-  /** The policies that apply to any key that the user may read, in the order of their prefixes. */
+  /** The policies of the keys that the user may read. */
   policies(options?: CallOptions): Promise<Policy[]> {
     return listPolicies(this.#context, options);
   }
 
-  /** Iterates over changes of the cluster's leader and members, as seen by one node, until the signal is aborted. */
+  /** Iterates over changes of the cluster's leader and members, as one node sees them. */
   watchCluster(options: Pick<WatchOptions, 'signal'> = {}): AsyncGenerator<ClusterEvent, void, void> {
     warnOfUnknownOptions('watchCluster', options);
     const { signal } = options;
@@ -559,9 +524,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Returns an in-memory cache of all keys with a prefix, kept current by a watch. Reads are synchronous and send no
-   * request, which suits frequently read configuration. Await `ready` before the first read. Outlines are left out, as
-   * in `list`.
+   * Returns an in-memory copy of a prefix, which a watch keeps current. Await `ready` before the first read. Outlines
+   * are left out.
    */
   cached(prefix: string, options?: CacheOptions): Cached {
     warnOfUnknownOptions('cached', options);
@@ -570,15 +534,11 @@ export class Client implements StoreMethods {
 
   /**
    * Returns an object whose properties track the keys under a prefix. `defaults` defines the properties and their
-   * types: string, number, boolean or JSON. An object is also read from the keys below its name. An invalid value is
-   * reported, and the setting keeps its last valid value, or its default if there was none.
+   * types. Several prefixes are layers, and later layers override earlier ones. A layer must have a key, unless it is
+   * written `optional:PREFIX`. A layer is merged over its bases, unless it is written `only:PREFIX`.
    *
    *     const settings = client.settings('/app/', { pageSize: 20, banner: null as Banner | null });
    *     settings.pageSize;
-   *
-   * Several prefixes are layers, in which later ones override earlier ones. They are always read at one revision.
-   * Each must have a key, unless it is written `optional:PREFIX`. A layer of `raftline apply`, or a section of one,
-   * is read over its bases, unless it is written `only:PREFIX`.
    */
   settings<Values extends object>(
     prefix: string | readonly string[],
@@ -590,9 +550,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Resolves once every open view (`settings`, `cached` and `services`) of this client and its namespaces has all that
-   * was committed before the call, by any client. It costs one read for each view. Rejects with TIMEOUT if a view has
-   * not caught up in time, and with the `failure` of a view that fails meanwhile.
+   * Resolves once this client's `settings`, `cached` and `services` show every write that was committed before the
+   * call. Rejects with TIMEOUT, or with the `failure` that ends one of them.
    */
   async sync(options: CallOptions = {}): Promise<void> {
     checkOptions('sync', options);
@@ -600,26 +559,24 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Grants a lease that expires after `ttl` seconds unless it is renewed with `renew`. Keys attached to it are removed
-   * when it expires. For automatic renewal, use `client.lease`.
-   *
-   * The `lease` option chooses the id. If that lease already exists, this rejects with LEASE_EXISTS.
+   * Grants a lease that expires after `ttl` seconds unless you `renew` it. Rejects with LEASE_EXISTS if the option
+   * `lease` names an id that is in use.
    */
   grant(ttl: number, { lease, ...options }: GrantOptions = {}): Promise<LeaseReply> {
     return this.#send('grant', { ttl, lease } satisfies WithEvery<GrantOptions>, options);
   }
 
-  /** Resets the TTL of a lease. Rejects with LEASE_NOT_FOUND if it has expired or was revoked. */
+  /** Restarts the TTL of a lease. Rejects with LEASE_NOT_FOUND if the lease has ended. */
   renew(lease: LeaseId, options?: CallOptions): Promise<LeaseReply> {
     return this.#send('renew', { lease }, options) as Promise<LeaseReply>;
   }
 
-  /** Revokes a lease and removes its keys. Rejects with LEASE_NOT_FOUND if it has expired or was revoked. */
+  /** Ends a lease and removes its keys. Rejects like `renew`. */
   revoke(lease: LeaseId, options?: CallOptions): Promise<Success> {
     return this.#send('revoke', { lease }, options);
   }
 
-  /** Iterates over all leases of the cluster, in the order of their ids. */
+  /** Iterates over all leases of the cluster. */
   async *leases(options: CallOptions = {}): AsyncGenerator<LeaseStatus, void, void> {
     let from: LeaseId | undefined;
     do {
@@ -629,27 +586,19 @@ export class Client implements StoreMethods {
     } while (from !== undefined);
   }
 
-  /**
-   * Grants a lease of `ttl` seconds and keeps it alive until it is revoked or the client is closed. The lease's `lost`
-   * signal is aborted if it expires or another client revokes it.
-   */
+  /** Grants a lease of `ttl` seconds, and renews it until it is revoked or the client is closed. */
   lease(ttl: number, options?: CallOptions): Promise<Lease> {
     return Lease.grant(this.#context, ttl, options);
   }
 
-  /**
-   * Acquires a lock. Waiters are served in FIFO order. The lock is held until `release` or until the client is closed;
-   * if this process is silent for `ttl` seconds, it passes to the next waiter. For fencing, use its `guard`.
-   *
-   * Prefer `withLock`, which always releases the lock.
-   */
+  /** Waits for a lock, and holds it until `release` or `close`. Prefer `withLock`, which always releases the lock. */
   async lock(name: string, options: LockOptions = {}): Promise<Lock> {
     checkOptions('lock', options);
     return lock(this.#context, name, options);
   }
 
   /**
-   * Waits for a lock, runs `work` while this client holds it, and releases it. Resolves or rejects as `work` does.
+   * Runs `work` under a lock, and resolves or rejects as `work` does.
    *
    *     await client.withLock('report', async lock => {
    *       await client.set('/report/last', today, { if: lock.guard });
@@ -664,20 +613,16 @@ export class Client implements StoreMethods {
     return withLock(this.#context, name, work, options);
   }
 
-  /**
-   * Campaigns in an election, and resolves once this client is the leader. Other clients read `value` with
-   * `client.leader`. Leadership lasts until `resign`, but it can be lost, like a lock.
-   */
+  /** Resolves once this client leads the election. Other clients read `value` with `client.leader`. */
   async elect(name: string, value: string, options: KeepOptions = {}): Promise<Leadership> {
     checkOptions('elect', options);
     return elect(this.#context, name, value, options, this.#root.hasExplicitTimeout);
   }
 
   /**
-   * Runs `work` as the leader of an election, and resolves with its result. If leadership is lost, the `signal` passed
-   * to `work` is aborted; the client waits for `work` to finish, campaigns again, and reruns `work` once re-elected. If
-   * `work` throws while leading, the client resigns and the promise rejects. Resolves with undefined when the client is
-   * closed.
+   * Runs `work` as the leader of an election, and resolves or rejects as `work` does. If the leadership is lost, the
+   * client aborts the `signal` of `work`, waits for `work` to end, and runs it again once re-elected. Resolves with
+   * undefined when the client is closed.
    */
   async lead<T>(
     name: string,
@@ -690,11 +635,11 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Runs `work` once across all instances that call this with the same name and id. Resolves when it is done: with true
-   * if this instance ran it, and with false if another did. If the running instance dies or its `work` throws, the next
-   * one takes over. After `attempts` failures, all of them reject. If `work` has read its `signal`, and the caller's
-   * `signal` or `close` stops it, the run is not done, and the promise rejects. The first ten such stops do not count as
-   * attempts.
+   * Runs `work` once across all instances that pass the same name and id. Resolves with true if this instance ran it,
+   * and with false if another did.
+   *
+   * If `close` or the option `signal` interrupts a `work` that has read its own `signal`, the run is not done, and the
+   * promise rejects. The first ten such stops do not count as attempts.
    */
   async once(
     name: string,
@@ -712,28 +657,27 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Registers a service instance, which other clients discover with `client.services`. It stays registered until
-   * `withdraw`, until the client is closed, or until this process has been silent for `ttl` seconds. Registering the
-   * same id again replaces the earlier registration, which is how to update `meta`.
+   * Registers a service instance until `withdraw` or `close`. To update `meta` without a gap, register the same id
+   * again. If that call fails, the earlier registration stays.
    */
   async register(service: string, instance: Instance, options: KeepOptions = {}): Promise<Registration> {
     checkOptions('register', options);
     return Registration.register(this.#context, service, instance, options, this.#root.hasExplicitTimeout);
   }
 
-  /** The registered instances of a service, as a list that is kept up to date. Await `ready` before the first read. */
+  /** A live list of the instances of a service. Await `ready` before the first read. */
   // biome-ignore lint/complexity/noBannedTypes: `Object` admits the index of `names.map(client.services, client)`. An overload would reject a test double with two parameters.
   services(service: string, options?: ServicesOptions & Object): Services {
     warnOfUnknownOptions('services', options);
     return new Services(this.#context, service, this.#root.hasExplicitTimeout, options);
   }
 
-  /** The names of all services that have a registered instance, in order, each with the number of its instances. */
+  /** The number of instances of each service. */
   serviceCounts(options?: CallOptions): Promise<Map<string, number>> {
     return countInstances(this.#context, options);
   }
 
-  /** The state of the connected node: its role, the leader, the members, indexes and sizes. */
+  /** The state of the connected node. */
   status(options?: CallOptions): Promise<StatusReply> {
     return this.#send('status', {}, options);
   }
@@ -748,15 +692,12 @@ export class Client implements StoreMethods {
     return this.#send('ping', {}, options);
   }
 
-  /** The operations of the connected node, each with its fields and an example. */
+  /** The usage of each operation. */
   help(options?: CallOptions): Promise<HelpReply> {
     return this.#send('help', {}, options);
   }
 
-  /**
-   * Sends any operation of the line protocol with its fields, and resolves with the reply. PROTOCOL.md describes the
-   * operations; `client.help` lists them.
-   */
+  /** Sends any operation of the protocol, such as `set-user`. */
   request(op: string, fields: Fields = {}, options: CallOptions = {}): Promise<Success> {
     return this.#context.request(op, fields, options);
   }
@@ -790,19 +731,16 @@ export class Client implements StoreMethods {
     return this.#root.ageIdentity?.decryptEach(items) ?? items;
   }
 
-  /** Like `request`, but resolves with the reply as the line of JSON that the node sent. */
+  /** Like `request`, but resolves with the reply as a line of JSON. */
   requestLine(op: string, fields: Fields = {}, options: CallOptions = {}): Promise<string> {
     if (this.#context === this.#root) return this.#root.requestLine(op, fields, options);
     return this.request(op, fields, options).then(reply => JSON.stringify(reply));
   }
 
   /**
-   * Releases locks, leaderships, registrations and leases, and closes the connection. Pending requests are rejected; a
-   * write that was already sent has `definite: false`. A running callback of `withLock`, `lead` or `once` is told
-   * through `lost` or `signal`, and keeps its lock and the connection until it ends, for up to 2 s. So do not await
-   * `close` inside such a callback.
-   *
-   * Never rejects. If the release is not confirmed within a second, `unreleased` is set.
+   * Releases locks, leaderships, registrations and leases, and closes the connection. Pending requests reject, but
+   * `close` itself never does. A running callback of `withLock`, `lead` or `once` is signalled, and keeps its lock for
+   * up to 2 s while it stops. So do not await `close` inside such a callback.
    */
   close(): Promise<void> {
     return this.#root.close();
@@ -814,8 +752,8 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * After `close`: the error if a lease could not be released, otherwise undefined. `failure.until` is the time (ISO
-   * 8601) at which the last lease expires.
+   * Set after `close` if no node confirmed a release within a second. `failure.until` is the time (ISO 8601) at which
+   * the last lease expires.
    */
   get unreleased(): ClientError | undefined {
     return this.#root.unreleased;
@@ -823,9 +761,8 @@ export class Client implements StoreMethods {
 }
 
 /**
- * Creates a client. `addresses` lists one or more nodes, as an array or a comma-separated string:
- * `127.0.0.1:7001,[::1]:7002`. They are tried in random order unless `shuffle` is false. Prefix each address with
- * `grpc://` to use gRPC. Throws a `RaftlineError` with the code BAD_REQUEST if an address is invalid.
+ * Creates a client for one or more nodes, such as `127.0.0.1:7001,[::1]:7002`. To use gRPC, begin each address with
+ * `grpc://`. Throws a `RaftlineError` with BAD_REQUEST if an address is invalid.
  */
 export function connect(addresses: string | readonly string[], options: ClientOptions = {}): Client {
   return new Client(addresses, options);

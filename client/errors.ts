@@ -20,16 +20,14 @@ interface ErrorContext {
 }
 
 /**
- * Why a request failed.
+ * Why a request failed. `address` is the node that replied, or was tried last. `line` is the node's reply, and is
+ * undefined for the client's own errors:
  *
- * - `code`: the kind of error, from the list in PROTOCOL.md.
- * - `definite`: if false, a write may have been applied, so read before you retry it.
- * - `address`: the node that replied, or the one that was tried last.
- * - `line`: the reply of the node. Undefined if the client itself found the error: NODE_UNREACHABLE (nothing was sent),
- *   TIMEOUT, LEADER_LOST (the connection was lost after a write was sent) or SHUTTING_DOWN (the client was closed).
- *
- * If the caller's `signal` ended the request, `name` is `AbortError`, `code` is TIMEOUT, and `cause` is the signal's
- * reason.
+ * - NODE_UNREACHABLE: nothing was sent.
+ * - TIMEOUT: the deadline has passed. If a `signal` ended the request, `name` is `AbortError`, and `cause` is the
+ *   reason.
+ * - LEADER_LOST: the connection ended after a write was sent.
+ * - SHUTTING_DOWN: the client was closed.
  */
 export class ClientError extends RaftlineError {
   readonly op: string;

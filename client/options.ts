@@ -24,72 +24,54 @@ export interface TlsOptions {
 type NoTls = false & { readonly [Name in keyof TlsOptions]?: never };
 
 export interface ClientOptions {
-  /**
-   * The user to log in as. Default: the user in an address, as in `raftline://app@host:7001`, or `RAFTLINE_USER`. The
-   * empty string means no login.
-   */
+  /** Default: the user in an address, as in `raftline://app@host:7001`, or `RAFTLINE_USER`. '' means no login. */
   readonly user?: string | undefined;
-  /**
-   * The password of the user. Default: `RAFTLINE_PASSWORD`, or the first line of the file `RAFTLINE_PASSWORD_FILE`, which
-   * is reread for each login, so that the password can be rotated.
-   */
+  /** Default: `RAFTLINE_PASSWORD`, or the first line of `RAFTLINE_PASSWORD_FILE`, which is reread for each login. */
   readonly password?: string | undefined;
   /**
-   * TLS credentials, for addresses such as `raftlines://host:7001`. Default: the files named by `RAFTLINE_TLS_CA`,
-   * `RAFTLINE_TLS_CERT` and `RAFTLINE_TLS_KEY`, which are reread for each connection. False disables TLS regardless of
-   * these variables, which helps an application that uses two clusters.
+   * For addresses such as `raftlines://host:7001`. Default: the files `RAFTLINE_TLS_CA`, `RAFTLINE_TLS_CERT` and
+   * `RAFTLINE_TLS_KEY`, which are reread for each connection. False disables TLS despite these variables.
    */
   readonly tls?: TlsOptions | NoTls | undefined;
   /**
-   * The request timeout in milliseconds, including retries. Each request can override it. Time in which
-   * this process is paused or its event loop is blocked does not count. Default: 5,000, and 60,000 for `set-user`.
-   * If set, it also limits how long `watch`, `watchCluster`, `register`, `elect` and the `ready` of a
-   * cache or service list wait for a node when they start. Otherwise they retry until the cluster is reachable.
+   * Milliseconds for each request, including retries. Pauses of this process do not count. Default: 5,000, and 60,000
+   * for `set-user`. If you set it, `watch`, `watchCluster`, `register`, `elect` and the `ready` of a cache or service
+   * list also reject if no node responds at their start. Otherwise they keep retrying.
    */
   readonly timeout?: number | undefined;
-  /**
-   * Resolves a host name to IP addresses. Default: the system's resolver. A name may have several addresses: each is
-   * tried in turn, and the name is resolved again for each round.
-   */
+  /** Resolves a host name to IP addresses, which are tried in turn. Default: the system's resolver. */
   readonly lookup?: ((name: string) => Promise<readonly string[]>) | undefined;
-  /**
-   * Whether to shuffle the addresses, so that clients with the same list spread over the nodes. If false, they are
-   * tried in order, for example nearest first. Default: true.
-   */
+  /** If false, the addresses are tried in order, for example nearest first. Default: true. */
   readonly shuffle?: boolean | undefined;
   /**
-   * What a request does when no node is reachable, or the node has not joined a cluster yet. True: it fails once every
-   * address has been tried. False (default): it retries until its deadline, so it survives a restart.
+   * If true, a request fails once every address has been tried, instead of retrying until its timeout. It may still
+   * wait that long for a node that accepts the connection and stays silent. Default: false.
    */
   readonly failFast?: boolean | undefined;
   /**
-   * Whether to use a client session for exactly-once writes: a write whose reply was lost is retried and deduplicated.
-   * Opening the session adds one round trip to the first write; reads need none. Default: true.
+   * A session makes writes exactly-once, and adds one round trip to the first write. Without a session, a write whose
+   * reply was lost fails with `definite: false`. Default: true.
    *
-   * `ttl` is the number of seconds for which the cluster retains an idle session (default: 3,600). A cluster holds at
-   * most 100,000 sessions, so give short-lived clients a short `ttl`, or `false`. Without a session (with `false`,
-   * before stage 6, or while the session limit is reached), a write whose reply was lost fails with `definite: false`.
+   * An idle session expires after `ttl` seconds (default: 3,600). A cluster holds at most 100,000 sessions, and further
+   * clients get none. So give short-lived clients a short `ttl`.
    */
   readonly session?: boolean | { readonly ttl: number | undefined } | undefined;
   /**
-   * The path or the text of an age identity file. With it, reads, watches, transactions, `cached` and `settings` decrypt
-   * encrypted values. `history`, `changes`, diffs and `request` never do. Writing needs no identity.
+   * The path or the text of an age identity file, with which reads and watches decrypt values. `history`, `changes`,
+   * `diff` and `request` never decrypt.
    */
   readonly identity?: string | undefined;
 }
 
 export interface CallOptions {
-  /** The timeout in milliseconds, including retries. Default: the client's `timeout`. */
+  /** Milliseconds, including retries. Default: the client's `timeout`. */
   readonly timeout?: number | undefined;
-  /** Aborts the request: it rejects at once with an AbortError. A write that was already sent may still be applied. */
+  /** Rejects the call with an AbortError. A write that was already sent may still be applied. */
   readonly signal?: AbortSignal | undefined;
 }
 
 export interface ReadOptions extends CallOptions {
-  /**
-   * "linearizable" (default) sees every write that was acknowledged before the read started. "stale" reads the node's
-   * local state, even without a leader, and may be out of date.
-   */
+  /** Default: "linearizable". A "stale" read works without a leader, but may be out of date. */
   readonly read?: ReadMode | undefined;
 }
 
@@ -99,10 +81,7 @@ export interface WriteOptions extends CallOptions {
 }
 
 export interface ChangeOptions extends WriteOptions {
-  /**
-   * One or more conditions, such as `{ mod: 7 }` or `{ absent: true }`. If any fails, the write is rejected with
-   * CONFLICT.
-   */
+  /** Conditions such as `{ mod: 7 }` or `{ absent: true }`. If one fails, the write rejects with CONFLICT. */
   readonly if?: Condition | readonly Condition[] | undefined;
 }
 
@@ -111,24 +90,21 @@ export interface SetOptions<Id extends LeaseId = Unchecked> extends ChangeOption
   readonly prev?: boolean | undefined;
   /** Seconds after which the key expires, unless it is written again. Cannot be combined with `lease`. */
   readonly ttl?: number | undefined;
-  /** The lease to attach the key to. The key is removed when the lease expires. If omitted, the key is detached. */
+  /** The key is removed when this lease ends. If omitted, the key is detached from its lease. */
   readonly lease?: Id | undefined;
   /** Keep the current `value` (the given one must then be empty), the current `lease`, or `both`. The key must exist. */
   readonly keep?: 'value' | 'lease' | 'both' | undefined;
 }
 
 export interface GrantOptions extends CallOptions {
-  /** The id of the new lease: a non-zero integer, or a decimal string beyond ±2^53. Default: the cluster assigns one. */
+  /** The id of the new lease. Default: the cluster assigns one. */
   readonly lease?: LeaseId | undefined;
 }
 
 export interface AddOptions extends ChangeOptions {
   /** Include the previous entry in the reply, as `prev`. */
   readonly prev?: boolean | undefined;
-  /**
-   * If this call creates the key, it expires after this many seconds, regardless of later increments. An existing key
-   * keeps its lease, or stays without one.
-   */
+  /** If this call creates the key, the key expires after this many seconds. */
   readonly ttl?: number | undefined;
   /** Like `ttl`, but an existing key without a lease also starts to expire. */
   readonly window?: number | undefined;
@@ -137,9 +113,9 @@ export interface AddOptions extends ChangeOptions {
 export interface ListOptions extends ReadOptions {
   /** How many path levels below the prefix to list. Deeper keys are collapsed into a directory that ends in `/`. */
   readonly depth?: number | undefined;
-  /** True: entries with values and revisions, instead of the keys alone. */
+  /** Yield entries instead of keys. */
   readonly values?: boolean | undefined;
-  /** Keys per page, at most 10,000. It does not limit the result: pages are requested until the end. */
+  /** Keys per page, at most 10,000. It does not limit the result. */
   readonly limit?: number | undefined;
 }
 
@@ -167,10 +143,7 @@ export interface RangeFields {
 }
 
 export interface RangeOptions extends RangeFields, ReadOptions {
-  /**
-   * Reads at this revision. Rejects with COMPACTED if it is no longer retained, and with FUTURE_REV if the store has
-   * not reached it.
-   */
+  /** Read at this revision. Rejects like `getAt`. */
   readonly rev?: number | undefined;
 }
 
@@ -184,8 +157,8 @@ type BasicField =
   'key' | 'value' | 'if' | 'lease' | 'prev' | 'prefix' | 'depth' | 'values' | 'limit' | 'after';
 
 /**
- * Adds the basic fields to an operation beyond the basic four. An application may narrow `TxnOp` by excluding
- * three of the four basic operations and then read the fields of the fourth, which must still compile.
+ * Keeps application code compiling that rules out three of `get`, `set`, `remove` and `list`, and then reads the fields
+ * of the fourth.
  */
 type WithBasicFields<Op> = Op & { readonly [Name in Exclude<BasicField, keyof Op>]?: Unchecked };
 
@@ -234,13 +207,12 @@ export type TxnOp =
     };
 
 export interface Txn {
-  /** One condition or several, each with its `key`. Without any, `then` runs. */
+  /** Each condition needs its `key`. */
   readonly if?: Condition | readonly Condition[] | undefined;
-  /** Runs if all conditions hold; at most 128 operations. */
+  /** At most 128 operations in each branch. */
   readonly then: readonly TxnOp[];
-  /** Runs if a condition fails; at most 128 operations. */
   readonly else?: readonly TxnOp[] | undefined;
-  /** Allows values of up to 2 MiB, such as those that etcd clients write. */
+  /** Allows values of up to 2 MiB. */
   readonly large?: boolean | undefined;
 }
 
@@ -249,28 +221,19 @@ interface NestedTxn extends Omit<Txn, 'large'> {
 }
 
 export interface WatchOptions {
-  /**
-   * The first revision to report. To continue an earlier watch, give its last `rev` + 1. Default: changes that happen
-   * after the node has accepted the watch.
-   */
+  /** The first revision to report. To resume a watch, pass its last `rev` + 1. Default: the next revision. */
   readonly from?: number | undefined;
-  /** True: the first update is a `reset` with all existing entries. Cannot be combined with `from`. */
+  /** Begin with a `reset` that has all existing entries. Cannot be combined with `from`. */
   readonly initial?: boolean | undefined;
   /** Include the previous entry in each event, as `prev`. */
   readonly prev?: boolean | undefined;
-  /** True: each update of type `events` has the `time` of the revision, and the `user` who made it. */
+  /** Include the `time` and the `user` of each revision. */
   readonly who?: boolean | undefined;
-  /**
-   * Also deliver progress notifications: updates without events, whose `rev` is a safe point to resume from. They
-   * arrive about every 10 s, and when a watch from a past revision has caught up.
-   */
+  /** Also deliver an update without events about every 10 s. Its `rev` is a safe point to resume from. */
   readonly progress?: boolean | undefined;
-  /**
-   * Called with false when the watch may be missing changes, because it has lost its connection or its node is behind
-   * the cluster, and with true whenever it has caught up. The watch recovers by itself.
-   */
+  /** Called with false when the watch may be missing changes, and with true when it has caught up. */
   readonly onCurrent?: ((isCurrent: boolean) => void) | undefined;
-  /** Aborts the watch: the iteration throws an AbortError. */
+  /** Makes the iteration throw an AbortError. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -286,31 +249,27 @@ export interface ChangesOptions extends CallOptions {
   readonly from?: number | undefined;
 }
 
-/** Options of locks, leaderships and service registrations, which the client keeps alive with a lease. */
 export interface KeepOptions {
   /** The TTL of the lease in seconds. Default: 10. */
   readonly ttl?: number | undefined;
-  /** Aborts the wait: the promise rejects with an AbortError. It has no effect once the promise has resolved. */
+  /** Ends the wait with an AbortError. It has no effect once the promise has resolved. */
   readonly signal?: AbortSignal | undefined;
 }
 
 export interface ServicesOptions {
-  /**
-   * If the service loses all its instances, keep listing those that left in the last 15 s, until one registers. They
-   * may only be cut off from the cluster. A service that was really stopped stays listed too.
-   */
+  /** If the service loses all its instances, keep listing those that left in the last 15 s, until one registers. */
   readonly keepLast?: boolean | undefined;
 }
 
 export interface LockOptions extends KeepOptions {
   /**
-   * Seconds to wait for a held lock before rejecting with CONFLICT, which names the holder. 0 means do not wait.
-   * A free lock is acquired even if the requests for it take longer. Default: no limit.
+   * Seconds to wait for a held lock before rejecting with CONFLICT. 0 means do not wait. If the cluster is unavailable,
+   * the call rejects with TIMEOUT up to one request timeout later. Default: no limit.
    */
   readonly wait?: number | undefined;
-  /** Identifies this client to others as a holder or waiter. Default: host name and process id. */
+  /** Names this client to other waiters. Default: host name and process id. */
   readonly value?: string | undefined;
-  /** Called with the current holder each time the client finds that another client is ahead of it in the queue. */
+  /** Called with the current holder whenever this client has to wait. */
   readonly onWait?:
     | ((holder: { readonly value: string; readonly key: string; readonly fence: number }) => void)
     | undefined;
@@ -318,11 +277,11 @@ export interface LockOptions extends KeepOptions {
 
 export interface OnceOptions extends KeepOptions {
   /**
-   * Seconds for which the run is recorded, or `Infinity`. By default, a finished run is recorded until it is a day old
-   * and its job has 10,000 newer ones. An id without a year or a Unix time requires this option.
+   * Seconds for which the run is recorded, or `Infinity`. Required if the id has no year or Unix time. By default, a
+   * finished run is recorded until it is a day old and its job has 10,000 newer runs, and failed attempts for a day.
    */
   readonly keep?: number | undefined;
-  /** The maximum number of attempts across all instances. Default: 3. */
+  /** After this many failed attempts across all instances, `once` rejects with CONFLICT. Default: 3. */
   readonly attempts?: number | undefined;
 }
 
@@ -406,7 +365,7 @@ const ON_THE_OPERATION = 'give it to the operation that writes the key';
 const ON_THE_TRANSACTION = 'give it to the transaction';
 const EXPIRY_ON_THE_OPERATION = { lease: ON_THE_OPERATION, ttl: ON_THE_OPERATION, window: ON_THE_OPERATION };
 
-/** For each call, the options of other calls that it cannot honour, and must not ignore. Each has the way on. */
+/** For each call, the options of other calls that it can neither honour nor ignore, with the advice for the error. */
 const UNSUPPORTED_OPTIONS = {
   get: { rev: AT_REVISION },
   watch: { rev: FROM_REVISION, since: FROM_REVISION },

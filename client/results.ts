@@ -74,17 +74,14 @@ export type TxnReplyTo<Request extends Txn> = 'if' extends keyof Request
       | (TxnReply & { readonly succeeded: false; readonly results: TxnResults<Request['else']> })
   : TxnReply & { readonly results: TxnResults<Request['then']> };
 
-/** The changes of one revision to the watched keys. With the option `progress` there may be none. */
+/** The changes of one revision. */
 export interface EventsUpdate extends Attribution {
   readonly type: 'events';
   readonly rev: number;
   readonly events: readonly WatchEvent[];
 }
 
-/**
- * All existing entries, in the order of keys. They replace everything that the watch has reported before. Later updates
- * continue after `rev`, and never take an entry back to an older revision.
- */
+/** All existing entries, in key order. They replace everything that the watch has reported before. */
 export interface ResetUpdate {
   readonly type: 'reset';
   readonly rev: number;
@@ -96,13 +93,12 @@ export type WatchUpdate = EventsUpdate | ResetUpdate;
 export interface KeyHistory {
   /** The first revision covered: the requested one, or a later one if that was compacted. */
   readonly from: number;
-  /** The changes since `from`, oldest first. */
   readonly events: readonly HistoryEvent[];
-  /** Compacted changes may be missing, since the key had a lease and its policy does not have `keepLeased`. */
+  /** Changes may be missing, because a policy without `keepLeased` does not keep the changes of a leased key. */
   readonly omitsLeased?: true;
 }
 
-/** A new leader, or a change of the members. While no leader is known, `id` and `address` are null. */
+/** While no leader is known, `id` and `address` are null. */
 export type ClusterEvent =
   | {
       readonly type: 'leader';

@@ -13,16 +13,11 @@ export interface TestStore {
   readonly address: string;
   /** Stops the store, and removes its data. */
   close(): Promise<void>;
-  /** Supports `await using store = await startStore()`. */
+  /** Supports `await using`. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/**
- * Starts a store for tests on a free port, and resolves when it is ready. It is a real node in a separate process, so
- * fake timers and blocking test code do not affect it.
- *
- * An unclosed store does not keep this process alive, and exits with it, even after a crash.
- */
+/** Starts a node for tests, in a child process and on a free port. The node exits when this process does. */
 export async function startStore(): Promise<TestStore> {
   const binaryPath = join(PACKAGE.directory, 'dist', 'raftline.cjs');
   const flags = ['--temporary', '--listen', '127.0.0.1:0', '--stop-with-stdin', '--log-format', 'json'];

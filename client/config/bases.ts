@@ -1,4 +1,7 @@
-/* Finds the bases of layers in the store, and the layers over a base. A base key that the user may not read ends a chain. */
+/*
+ * Finds the bases of layers in the store, and the layers over a base. A chain is a layer with all its bases, lowest
+ * first. If the user may not read a base key, the chain ends there.
+ */
 
 import { baseKeyOf, chainOf, layerAround, parseBase } from '../../config/document/base.ts';
 import { directoriesOf } from '../../config/document/outline.ts';
@@ -18,7 +21,7 @@ import { mayBeLayer } from './layer-records.ts';
 
 export const ignoreUnreadable = ignoring('DENIED', 'BAD_REQUEST', 'COMPACTED');
 
-/** Resolves with some keys, among which are the base keys of these layers. */
+/** Reads the base keys of these layers. The result may contain other keys too. */
 export type BaseKeyReader = (layers: readonly string[]) => Promise<Texts>;
 
 export function baseKeysIn(
@@ -29,7 +32,7 @@ export function baseKeysIn(
     textsOf((await readPermitted(context, layers.map(baseKeyOf), options).catch(ignoreUnreadable)) ?? []);
 }
 
-/** Each of these layers over its bases, lowest first. Each step down to a layer that is not among them takes one read. */
+/** The chain of each of these layers. Each further level of bases takes one more round of reads. */
 export async function readChains(layers: readonly string[], read: BaseKeyReader): Promise<string[][]> {
   const texts = new Map<string, string | undefined>();
   let chains = layers.map(layer => [layer]);
@@ -54,15 +57,18 @@ export async function readLayerAround(
 }
 
 /**
- * The chains of two or more layers that contain keys with one of these prefixes. A base does not know the layers over it,
- * but `apply` gives each of those a partial policy. A layer without one, as from `mirror`, is found only around a prefix.
+ * The chains of two or more layers in which a layer overlaps one of these prefixes.
+ *
+ * A base does not record which layers are over it, so those are found by the partial policy that `apply` gives them. A
+ * layer without such a policy, as from `mirror`, is found only if it contains one of the prefixes.
  */
 export async function readChainsThrough(
   prefixes: readonly string[],
   policies: readonly ListedPolicy[],
   read: BaseKeyReader,
 ): Promise<string[][]> {
-  // The policies of the other layers only save the round trip for their base keys.
+  // Only the partial layers are needed. The others are included so that their base keys are read in the same round
+  // trip.
   const known = policies.some(({ partial }) => partial)
     ? policies.filter(mayBeLayer).map(({ prefix }) => prefix)
     : [];
@@ -71,7 +77,10 @@ export async function readChainsThrough(
   return chains.filter(chain => chain.length > 1 && chain.some(isNamed));
 }
 
-/** What the keys with these prefixes are masked by because of the other layers of their chains. `policies` are all. */
+/**
+ * A path that is secret in one layer of a chain is masked in every layer. Returns those additional masks for these
+ * prefixes. `policies` must be the complete list.
+ */
 export async function readSharedMasks(
   prefixes: readonly string[],
   policies: readonly ListedPolicy[],

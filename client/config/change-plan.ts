@@ -32,44 +32,39 @@ import { readNeighbours } from './neighbours.ts';
 import { judge, type ReviewedPlan, type ReviewedWrite, reviewWithSchemas } from './review.ts';
 import { withoutReencryptions } from './target.ts';
 
-/** The writes that make a target equal to another state. Nothing is written until `apply` is called. */
+/** The writes that make a target equal to another state. Keys with a lease are left alone. */
 export interface ChangePlan extends Diff {
   /** The revision at which the target was read. */
   readonly rev: number;
   /**
-   * Commits all differences in one revision, and resolves with that revision. If a key of the target that is neither
-   * leased nor excluded was created, written or removed since the plan was made, it rejects with CONFLICT and writes
-   * nothing.
+   * Commits all differences in one revision. Rejects with CONFLICT, and writes nothing, if a key of the target has
+   * changed since the plan was made. Leased and excluded keys do not count.
    */
   apply(options?: ApplyOptions): Promise<{ readonly rev: number }>;
 }
 
 export interface PromotePlan extends ChangePlan {
-  /** The patterns of `exclude` that match no key of the source or the target, and so may be mistyped. */
+  /** The patterns of `exclude` that match no key, and so may be mistyped. */
   readonly unmatchedPatterns: readonly string[];
 }
 
 export interface ReviewablePlan extends PromotePlan {
-  /** The paths that differ but are left alone, because their JSON values differ in an excluded member. */
+  /** Paths that are skipped because an excluded member of their JSON value would change. */
   readonly withheld: readonly string[];
-  /** The paths that differ but are left alone, because a policy encrypts them or a member of their JSON values. */
+  /** Paths that are skipped because a policy encrypts them. */
   readonly encrypted?: readonly string[];
-  /** The paths that a promotion leaves alone, because a part that a policy marks as sensitive would change. */
+  /** Paths that a promotion skips because a policy marks them as sensitive. */
   readonly sensitive?: readonly string[];
-  /** The paths that differ but are left alone, because a policy of the target pins them or such a member. */
+  /** Paths that are skipped because the target's policy pins them. */
   readonly pinned?: readonly string[];
-  /** The keys that applications would not see after the change, each with the key that hides it. */
   readonly hidden?: readonly HiddenKey[];
-  /**
-   * Identifies the differences, without revealing sensitive values. A later plan with the same id makes the same
-   * change, so the id can carry an approval to another process.
-   */
+  /** Identifies the differences without revealing secrets. A later plan with the same id makes the same change. */
   diffId(options?: CallOptions): Promise<string>;
   /** Rejects as `apply` would because of a permission, a schema or a quota, but writes nothing. */
   check(options?: CallOptions): Promise<void>;
 }
 
-/** A plan, and what the caller must report of it. */
+/** A plan, with the warnings and notes that the caller must report. */
 export interface PlanWithFindings {
   readonly plan: ReviewablePlan;
   readonly findings: readonly Finding[];
@@ -77,7 +72,7 @@ export interface PlanWithFindings {
 
 export interface PlanSettings {
   readonly identity: Identity | undefined;
-  /** Changes to these keys are no conflict. */
+  /** A concurrent change of an excluded key does not make `apply` fail. */
   readonly exclusion?: Exclusion;
   readonly options?: CallOptions;
   readonly unmatchedPatterns?: readonly string[];
@@ -134,7 +129,9 @@ export async function changePlanOf(
   };
 }
 
-/** Adds what only the rules for new values need: the keys beside the selection, and the bases of its layers. */
+/**
+ * Adds the neighbouring keys and the bases to a target. The rules for new values need them, but a rollback does not.
+ */
 async function withContext(
   context: ClientContext,
   { keys }: KeyState,
@@ -197,7 +194,7 @@ function differenceOf({ key, before, after }: Write, path: string | undefined): 
   return { type, ...name, before: before?.value ?? null, after: after?.value ?? null };
 }
 
-/** Separate from `changePlanOf`, so that the closures do not keep both states in memory. */
+/** Separate from `changePlanOf`, so that the closures do not keep the source and the target in memory. */
 function actionsOf(
   context: ClientContext,
   { keys, base, rev, entries }: KeyState,
@@ -206,8 +203,8 @@ function actionsOf(
 ): Pick<ReviewablePlan, 'diffId' | 'check' | 'apply'> {
   checkFitsOneRevision(context, writes);
   const mods = modsOf(entries, exclusion);
-  // The conditions skip each range in which a pattern may match. For one such as `*.tmp`, that range has other keys too,
-  // so they are read again just before the commit.
+  // The commit has no condition on a range that may contain excluded keys. For a pattern such as `*.tmp`, that range
+  // also contains keys that must not change, so they are read again just before the commit.
   const needsRereading =
     conditions.length === LIMITS.conditions ||
     exclusion.rangesAt(context, base).some(({ isExact }) => !isExact);

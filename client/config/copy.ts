@@ -15,23 +15,17 @@ import { changePlanOf, type PlanWithFindings, type ReviewablePlan } from './chan
 import { contextOfClient, identityFrom, targetOf } from './target.ts';
 
 export interface PlanOptions extends SelectionOptions {
-  /**
-   * Patterns such as `db/*` for paths that are neither written nor removed, also inside a JSON value. A pattern that
-   * matches no path as it is written is read with slashes for its dots.
-   */
+  /** Patterns such as `db/*` for paths to leave alone. If `db.host` matches no path, it is read as `db/host`. */
   readonly exclude?: readonly string[] | undefined;
-  /**
-   * Called if applications would not see some keys after the change, such as `db/pool` while `db` holds a JSON object.
-   * Default: emit a process warning.
-   */
+  /** Called if the change would hide keys, as a JSON object in `db` hides `db/pool`. Default: a process warning. */
   readonly onHidden?: ((hidden: readonly HiddenKey[]) => void) | undefined;
   /**
-   * Also promote the keys that a policy encrypts or marks as sensitive, or roll back encrypted keys that have changed.
-   * Without this, a rollback rejects if a revision has written such a key together with one that goes back. Copying an
-   * encrypted value needs an identity, except in a rollback if no recipients have changed since that value was written.
+   * Also promote encrypted and sensitive keys, or roll back encrypted keys. Without this option, a rollback rejects if
+   * it would restore a key but skip a secret that was written in the same revision. Copying an encrypted value needs an
+   * identity, except in a rollback with unchanged recipients.
    */
   readonly includeEncrypted?: boolean | undefined;
-  /** The path or the text of an age identity file, to compare and copy encrypted values. Default: that of the client. */
+  /** Default: the client's `identity`. */
   readonly identity?: string | undefined;
 }
 
@@ -46,11 +40,11 @@ interface Source extends Pick<CopyGoal, 'kind' | 'sourceBase' | 'outerOutlines' 
   readonly entries: ReadonlyMap<string, Version>;
   /** Whether the target should lose a path that `entries` lacks. */
   readonly removes: (path: string) => boolean;
-  /** Paths that may exist besides `entries`. */
+  /** Paths that the source may have had, but whose versions were compacted. */
   readonly skippedPaths?: readonly string[];
 }
 
-/** Warns of the findings that a program does not get from the plan or from `onHidden`. */
+/** Emits a process warning for each finding, except those that the caller gets in `withheld` or through `onHidden`. */
 export async function withWarnings(
   planning: Promise<PlanWithFindings>,
   { onHidden }: PlanOptions,

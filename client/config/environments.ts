@@ -1,4 +1,4 @@
-/* Reads a layer with its bases: as it is, as it was, or as it would be after a change. */
+/* Reads an environment, which is a layer with its bases: now, in the past, or as it would be after a change. */
 
 import { baseKeyOf, isBaseKey, layerOfBaseKey } from '../../config/document/base.ts';
 import { directoriesOf } from '../../config/document/outline.ts';
@@ -13,17 +13,23 @@ import { type KeyState, readPastState, readState } from '../keys/key-state.ts';
 import type { CallOptions } from '../options.ts';
 import { baseKeysIn, ignoreUnreadable, readChains } from './bases.ts';
 
-/** The keys without a lease that have a prefix, in one state of the store. It rejects if they cannot be read. */
+/** Reads the unleased keys with a prefix from one state of the store. Rejects if they cannot be read. */
 export type LayerSource = (prefix: string) => Promise<Texts>;
 
 /** New texts by key. A null removes its key. */
 export type Writes = ReadonlyMap<string, string | null>;
 
-/** The store at a revision or a time, or else as its first read finds it. It reads keys on demand, and only once. */
+/**
+ * The store at a fixed revision or time, which defaults to the revision of the first read. It reads lazily, and caches
+ * each result.
+ */
 export class Snapshot {
   /** The keys with a lease that the reads so far have left out. */
   readonly leased = new Map<string, string>();
-  /** If it is set, a key whose earlier version has been compacted is added to it, and counts as unchanged. */
+  /**
+   * If the caller sets this, a compacted key does not fail the read. The key is added here, and keeps its present
+   * value.
+   */
   lost: Set<string> | undefined;
   /** The revision of the first read. */
   rev: number | undefined;
@@ -43,7 +49,8 @@ export class Snapshot {
 
   async #load(keys: KeySelection): Promise<Texts> {
     const [context, options, when, base] = [this.#context, this.#options, this.#when, baseOf(keys)];
-    // The path of a base outside a namespace has no leading slash, and would name a section inside it.
+    // A base outside the namespace has a path such as `../common/`, which would be read as a prefix inside the
+    // namespace.
     if (context.canonicalKey(base) !== base)
       throw localError('BAD_REQUEST', `${base} is outside this namespace`, { op: 'range' });
     const present = await readState(
@@ -103,7 +110,7 @@ export async function readStack(layer: string, source: LayerSource): Promise<Lay
   return stack;
 }
 
-/** The `baseEntries` of a target that has these base keys. A base that the user may not read ends its chain. */
+/** Reads the keys of all bases that these base keys lead to. A base that the user may not read ends its chain. */
 export async function readBaseEntries(baseKeys: Texts, source: LayerSource): Promise<Map<string, Version>> {
   const texts = new Map(baseKeys);
   const layers = [...baseKeys.keys()].flatMap(key => layerOfBaseKey(key) ?? []);
@@ -119,7 +126,7 @@ export async function readBaseEntries(baseKeys: Texts, source: LayerSource): Pro
   return new Map([...texts].map(([key, value]) => [key, { value }]));
 }
 
-/** The `baseEntries` of a target with this prefix and these entries: for the layers around it, and those inside it. */
+/** Reads the keys of the bases of all layers that contain `prefix`, or whose base key is among `entries`. */
 export async function readBasesOf(
   context: ClientContext,
   prefix: string,
@@ -141,7 +148,7 @@ export interface ChangedEnvironment {
   readonly layer: string;
   readonly before: readonly LayerTexts[];
   readonly after: readonly LayerTexts[];
-  /** That of the layer's policy, if the caller has read it. */
+  /** The schema of the layer's policy, if the caller has read it. */
   readonly schema?: string | undefined;
 }
 
@@ -162,9 +169,12 @@ export async function readChangedEnvironments(
   return environments.filter(environment => environment !== undefined);
 }
 
-/** The chains on which no reader would start after a change, unless they were broken in the same way before. */
+/**
+ * The chains that a change would break, so that no reader could start. A chain that was already broken in that way does
+ * not count.
+ */
 export function findNewlyBrokenChains(environments: readonly ChangedEnvironment[]): Finding[] {
-  // The layers of a cycle each find it, in an order of their own.
+  // Each layer of a cycle reports the same keys in a different order.
   const idOf = (finding: Finding | undefined) =>
     JSON.stringify(finding && { ...finding, keys: finding.keys.toSorted() });
   const known = new Set(environments.map(({ before }) => idOf(findBrokenChain(before))));

@@ -1,7 +1,9 @@
 /*
- * A large base may lie under many layers, and merging it whole for each of them would take longer than the rest of a run.
- * But a member depends only on what the layers have at its path, above it and below it, and on the other items of its
- * list. An excerpt is that part of a layer.
+ * An excerpt is the part of a layer that can affect the merged values at some paths: the keys at, above and below those
+ * paths, and the other items of the same list.
+ *
+ * Many layers may share one large base. Merging that whole base for each layer would take longer than the rest of
+ * `apply`.
  */
 
 import {
@@ -13,7 +15,9 @@ import {
 import { parentsOf, rootKeyOf } from '../../config/document/paths.ts';
 import type { LayerTexts, MemberChange, Texts } from '../../config/engine/environment.ts';
 
-/** The paths of the members that change in a layer, and those of its keys, since a hidden key is no member. */
+/**
+ * The paths that change in a layer. Keys are compared as well as members, because a hidden key appears in no member.
+ */
 export function changedPathsOf(
   prefix: string,
   { before, after }: { readonly before: Texts; readonly after: Texts },
@@ -22,7 +26,7 @@ export function changedPathsOf(
   const keys = [...new Set([...before.keys(), ...after.keys()])].filter(
     key => before.get(key) !== after.get(key) && !isOutline(key, after.get(key) ?? before.get(key)),
   );
-  // The second of two members with one path has a `%` after it.
+  // If two members would have the same path, the second gets a `%` suffix. Its path without the suffix counts too.
   const paths = changes.flatMap(({ path }) => [path, path.replace(/%+(?=\/|$)/g, '')]);
   return [...paths, ...keys.map(key => key.slice(prefix.length))];
 }

@@ -1,4 +1,4 @@
-/* Where `apply` keeps the record of a layer, and what the other writers need to know from it. */
+/* The keys in which `apply` records what it last wrote to a layer, and what other writers read from them. */
 
 import { baseKeyOf } from '../../config/document/base.ts';
 import type { PlanPolicy } from '../../config/engine/plan.ts';
@@ -29,12 +29,15 @@ export function prefixOfRecord(key: string): string | undefined {
   return path && (path.startsWith('./') ? path.slice('./'.length) : `/${path}`);
 }
 
-/** It sorts between the record and the lock, so one condition covers all three. */
+/**
+ * The key that names the manifest and commit. It sorts between the record and the lock, so one range condition covers
+ * all three.
+ */
 export function provenanceKeyOf(prefix: string): string {
   return `${recordKeyOf(prefix)}.from`;
 }
 
-/** Exists, with a lease, while a run changes policies. */
+/** The leased key that `apply` holds while it changes the layer's policy. */
 export function lockKeyOf(prefix: string): string {
   return `${recordKeyOf(prefix)}.lock`;
 }
@@ -51,12 +54,12 @@ export function mayBeApplied({ keepVersions }: ListedPolicy): boolean {
   return keepVersions !== undefined;
 }
 
-/** Whether a prefix may have a base, or be one. */
+/** Whether a policy's prefix may have a base, or be the base of another layer. */
 export function mayBeLayer(policy: ListedPolicy): boolean {
   return mayBeApplied(policy) || policy.partial === true;
 }
 
-/** How a record refers to a path or a value. */
+/** A record stores this digest in place of each path and value. */
 export function digestOf(text: string): string {
   const hash = process.getBuiltinModule('node:crypto').createHash('sha256');
   return hash.update(text).digest('base64url').slice(0, DIGEST_CHARS);
@@ -72,7 +75,7 @@ export function withRecords<Policy extends ListedPolicy>(
   prefixes: readonly string[],
   options: CallOptions = {},
 ): Promise<(Policy & PlanPolicy)[]> {
-  // The key of a record may be too long, and then no run has applied its prefix.
+  // BAD_REQUEST means that the record's key would be too long, so `apply` cannot have written this prefix.
   const ignoreUnreadable = ignoring('DENIED', 'BAD_REQUEST');
   const get = (key: string) => context.request('get', { key }, options).catch(ignoreUnreadable);
   return Promise.all(
@@ -80,7 +83,7 @@ export function withRecords<Policy extends ListedPolicy>(
       const { prefix, recipients, partial } = policy;
       const overlaps = prefixes.some(other => other.startsWith(prefix) || prefix.startsWith(other));
       if (!mayBeApplied(policy) || !overlaps) return policy;
-      // A record may be large, so it is read only where it decides something.
+      // A record may be large, so this checks only that it exists. Its value is read only if the base key is missing.
       const [records, provenance, baseKey] = await Promise.all([
         context
           .request('range', { key: recordKeyOf(prefix), only: 'count' }, options)
@@ -98,7 +101,10 @@ export function withRecords<Policy extends ListedPolicy>(
   );
 }
 
-/** Whether the last run stored a base for the layer. A record lists it like a member, unless another command wrote that. */
+/**
+ * Whether the record lists a base among the layer's members. A record that another command has overwritten does not
+ * count.
+ */
 function recordsBase(record: Pick<Entry, 'value' | 'version'> | undefined): boolean {
   const json = parseJson(record?.value ?? '');
   const { members, version } = (isObject(json) ? json : {}) as Record<string, unknown>;
@@ -108,7 +114,7 @@ function recordsBase(record: Pick<Entry, 'value' | 'version'> | undefined): bool
   );
 }
 
-/** For a change in several batches, one of which writes these base keys. */
+/** Clears `hasLostBase` for the layers whose base keys a change restores, perhaps only in a later batch. */
 export function withRestoredBases<Policy extends PlanPolicy>(
   policies: readonly Policy[],
   baseKeys: ReadonlySet<string>,

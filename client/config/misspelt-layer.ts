@@ -1,6 +1,9 @@
 /*
- * A directory without any key is a slip if `apply` has written it, or a sibling with nearly its name. A write there misses
- * the environment and its encryption, and a reader starts on its defaults. What the user may not read is not checked.
+ * Detects two slips: a directory has no keys although `apply` has written it, or an empty directory has nearly the name
+ * of an applied layer, like `/shop/prod/` beside `/shop/production/`.
+ *
+ * A write to such a directory would miss the real layer and its encryption, and a reader would start on its defaults.
+ * Keys that the user may not read are not checked.
  */
 
 import { directoriesOf } from '../../config/document/outline.ts';
@@ -15,9 +18,12 @@ import { prefixOfRecord, recordDirectoryOf } from './layer-records.ts';
 
 /** Shorter names, such as `eu` and `us`, are alike on purpose. */
 const MIN_NAME_LETTERS = 4;
-/** Bounds the cost of a write. A layer has two such names, so this covers over 100 siblings. */
+/** Bounds the cost of a write. Each layer has two record keys, so this covers over 100 sibling layers. */
 const MAX_LISTED_RECORD_NAMES = 256;
-/** With more directories, each read waits until the records show that it is needed. */
+/**
+ * Up to this many directories are read in parallel at once. Beyond that, only those that the records make suspect are
+ * read.
+ */
 const MAX_PREFETCHED_DIRECTORIES = 16;
 
 const ignoreUnreadable = ignoring('DENIED', 'BAD_REQUEST', 'TOO_LARGE', 'LIMIT_REACHED');
@@ -46,12 +52,12 @@ export async function findSlips(context: ClientContext, names: readonly string[]
   return slips.flat();
 }
 
-/** For a writer of whole documents, which may well fill an emptied layer again. */
+/** Finds only misspelt names. A command that writes whole documents may be meant to refill an emptied layer. */
 export async function findMisspellings(context: ClientContext, names: readonly string[]): Promise<Finding[]> {
   return (await findSlips(context, names)).filter(({ code }) => code === 'layer-misspelt');
 }
 
-/** For `settings`, which may start on its defaults, but not because of a slip. */
+/** `settings` may start on its defaults if its prefixes are empty, but not if they are empty because of a slip. */
 export async function rejectSlips(context: ClientContext, prefixes: readonly string[]): Promise<void> {
   // The settings are loaded, so an outage that begins now must not keep the application from starting.
   const [slip] = await inBackground(() => findSlips(context, prefixes)).catch(() => []);
@@ -87,7 +93,7 @@ class Listings {
     this.#context = context;
   }
 
-  /** A read that fails here fails again for whoever needs it. */
+  /** Errors are ignored here. The promises are cached, so a later caller gets the error. */
   prefetch(directories: readonly string[]): void {
     for (const directory of directories) {
       const parent = parentOf(directory);
@@ -112,7 +118,7 @@ class Listings {
     return page?.keys?.length === 0;
   }
 
-  /** Reads nothing if the records of an outer directory show that there are none. */
+  /** Skips the request if the listing of an outer directory shows that this directory has no records. */
   async #recordsIn(directory: string): Promise<Page> {
     const parent = parentOf(directory);
     const outer = parent === undefined ? undefined : await this.#recordsIn(parent);

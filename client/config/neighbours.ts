@@ -1,4 +1,4 @@
-/* Reads the stored keys that new keys may conflict with, beyond those that a writer has read anyway. */
+/* Reads the stored keys that a new key may conflict with, such as another spelling of its name. */
 
 import { directoryOutlinedBy } from '../../config/document/outline.ts';
 import { keysAround, listedRivalsOf, type Target, type Version } from '../../config/engine/plan.ts';
@@ -7,12 +7,15 @@ import { readScattered } from '../keys/scattered.ts';
 import { ignoreUnreadable } from './bases.ts';
 import { type LayerSource, Snapshot } from './environments.ts';
 
-/** Other spellings that no outline lists are guessed, which takes several reads for each key. Only so many keys get those. */
+/**
+ * A spelling that no outline lists must be guessed, which takes several reads. This limits the keys for which that is
+ * done.
+ */
 const MAX_GUESSED_KEYS = 100;
 
 /**
- * The `neighbours` of a target in which these keys are written. `isRead` tells the keys that would be among its entries if
- * they existed. It takes no request if no key is new, or if all that matters has been read.
+ * Reads the `neighbours` that the review of these written keys needs. `isRead` is true for a key that the caller has
+ * already tried to read. No request is sent unless one of the keys is new.
  */
 export async function readNeighbours(
   context: ClientContext,
@@ -24,7 +27,7 @@ export async function readNeighbours(
   const neighbours = new Map<string, Version>();
   const added = keys.filter(key => !entries.has(key) && directoryOutlinedBy(key) === undefined);
   if (added.length === 0) return neighbours;
-  // In an applied layer every key counts, whether an outline lists it or not.
+  // In an applied layer, a new key may conflict with any key, even one that no outline lists. So read the whole layer.
   const layers = policies.flatMap(({ prefix, isApplied }) =>
     isApplied && !isRead(prefix) && added.some(key => key.startsWith(prefix)) ? prefix : [],
   );

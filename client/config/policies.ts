@@ -34,18 +34,12 @@ export interface PolicyChange {
 }
 
 export interface SetPolicyReply extends Success {
-  /**
-   * If `schema` or `encrypt` was set, or `partial` was removed: the stored keys that violate a schema, or are still plain
-   * text (rule `encrypt`). They are not changed.
-   */
+  /** The stored keys that violate a new `schema` or `encrypt`, or a schema that is no longer `partial`. */
   readonly violations?: readonly Violation[];
 }
 
 export interface Policy extends ListedPolicy {
-  /**
-   * Set only in a namespace, for a policy whose prefix encloses the namespace. `prefix` is then `/`, and `base` is the
-   * path from the policy's own prefix to the namespace: the globs apply to `base` followed by the rest of the key.
-   */
+  /** In the namespace `/app/db/`, the policy of `/app/` has the `prefix` `/` and the `base` `db/`. */
   readonly base?: string;
 }
 

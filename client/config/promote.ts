@@ -13,7 +13,9 @@ import { callOptionsOf, outerOutlinesOf, type PromoteOptions, planCopy } from '.
 import { judge } from './review.ts';
 import { contextOfClient } from './target.ts';
 
-/** A layer's own keys are promoted whatever it inherits if its name begins with `only:`, or `isAlone` says that it did. */
+/**
+ * `only:` before the source skips the check of its base. `isAlone` means that the caller has already removed that mark.
+ */
 export async function planPromote(
   client: object,
   sourceName: KeySelection,
@@ -53,8 +55,8 @@ export async function planPromote(
 }
 
 /**
- * The keys of a layer mean something only over its base. So they may go to a layer with the same base, or be added to that
- * base itself.
+ * A layer holds only its differences from its base. So it may be promoted to a layer with the same base, or added to
+ * the base itself. Any other target is a finding.
  */
 async function findOtherBase(
   read: BaseKeyReader,

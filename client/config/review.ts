@@ -1,4 +1,7 @@
-/* Plans a change, and judges its findings by the table of verdicts. `commit` takes only the writes that come from here. */
+/*
+ * Plans a change, and looks up in `VERDICTS` whether each finding refuses it. `commit` accepts only writes that were
+ * reviewed here.
+ */
 
 import { policiesNear } from '../../config/document/policy-index.ts';
 import { describeFindings, type Finding, VERDICTS, type Verdict } from '../../config/engine/findings.ts';
@@ -13,14 +16,14 @@ import { listPolicies } from './policies.ts';
 
 declare const REVIEWED: unique symbol;
 
-/** Each write has the mark, since imports and `apply` split and join their plans. */
+/** The type marks each write and not the plan, since imports and `apply` split and join their plans. */
 export type ReviewedWrite = Write & { readonly [REVIEWED]: true };
 
 export interface ReviewedPlan extends Plan {
   readonly writes: readonly ReviewedWrite[];
 }
 
-/** The message has the first of the `reasons`. */
+/** The error for a refused change. Its message contains only the first of the `reasons`. */
 export class Refusal extends ClientError {
   readonly reasons: readonly string[];
 
@@ -32,14 +35,14 @@ export class Refusal extends ClientError {
 
 const MAX_NAMED_SLIPS = 5;
 
-/** How a user gets past the findings with the verdict `confirm`. */
+/** Whether the user has confirmed the findings with the verdict `confirm`, and otherwise how to do so. */
 export interface Confirmation {
   readonly isGiven: boolean;
   /** What the refusal advises. */
   readonly advice: string;
 }
 
-/** Most writers have no flag for that. */
+/** The default, for the commands that have no flag to confirm a finding. */
 const NO_FLAG: Confirmation = {
   isGiven: false,
   advice: 'first make that one change with raftline set --yes or raftline remove --yes',
@@ -55,7 +58,10 @@ export function review(target: Target, goal: Goal, confirmation?: Confirmation):
   return judged(plan(target, goal), confirmation);
 }
 
-/** Like `review`, but where a schema gives a member a type, the nodes check that. A schema is loaded only before a refusal. */
+/**
+ * Like `review`, but drops a finding about a member's type if a schema declares that type, since the nodes then check
+ * it. Schemas are loaded only if there is such a finding.
+ */
 export async function reviewWithSchemas(
   context: ClientContext,
   target: Target,
@@ -113,7 +119,7 @@ function judged(planned: Plan, confirmation: Confirmation | undefined): Reviewed
   };
 }
 
-/** The second half of `review`, also for what a policy or the history shows. Returns the warnings and the notes. */
+/** Throws a `Refusal` if a finding is refused or unconfirmed. Otherwise returns the warnings and the notes. */
 export function judge(findings: readonly Finding[], { isGiven, advice }: Confirmation = NO_FLAG): Finding[] {
   const having = (...verdicts: Verdict[]) =>
     findings.filter(({ code, keys }) => keys.length > 0 && verdicts.includes(VERDICTS[code]));
@@ -126,7 +132,7 @@ export function judge(findings: readonly Finding[], { isGiven, advice }: Confirm
   return having('warn', 'note');
 }
 
-/** The one exception: the records and locks of `apply`, and the plain keys that an import prunes. */
+/** Only for the records and locks of `apply`, and for the keys without secrets that an import prunes. */
 export function exemptFromReview(write: Write): ReviewedWrite {
   return write as ReviewedWrite;
 }

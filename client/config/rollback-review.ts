@@ -1,6 +1,9 @@
 /*
- * A rollback restores the keys of one selection, but applications merge several layers. So its result is compared with that
- * of rolling every layer back. If the two differ at a path that the rollback selects or changes, the rollback stops.
+ * Checks that a rollback gives applications their earlier values. It may not: rolling back /production/ does not undo a
+ * change in its base /common/.
+ *
+ * So the merged result of the rollback is compared with the merged result of rolling back every layer. A member that
+ * differs, at a path that the rollback selects or changes, is a stray member, and stops the rollback.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -44,11 +47,11 @@ export interface RollbackPart {
   readonly includesEncrypted: boolean;
 }
 
-/** A planned rollback. Its keys are spelled as in the policies. */
+/** A planned rollback. Its keys are canonical, like the prefixes of the policies. */
 export interface PlannedRollback extends RollbackPart {
   readonly when: number | Date;
   readonly writes: Writes;
-  /** With it, a secret that was only encrypted again is no difference. */
+  /** With an identity, a secret that was only re-encrypted counts as unchanged. */
   readonly identity: Identity | undefined;
 }
 
@@ -56,7 +59,7 @@ export interface PlannedRollback extends RollbackPart {
 interface Mismatch {
   readonly layer: string;
   readonly paths: readonly string[];
-  /** Its layers after the rollback, and those that it should have. */
+  /** The environment's layers after the planned rollback, and after a complete one. */
   readonly prefixes: ReadonlySet<string>;
 }
 
@@ -125,7 +128,10 @@ export class RollbackReview {
     return this.#inSafeOrder(parts.filter(isNeeded).reverse());
   }
 
-  /** No rollback removes a base key. So a layer that has got its first base since keeps the values of that base. */
+  /**
+   * A rollback never removes a base key. If a layer has got its first base since, this finds the values that it goes on
+   * inheriting.
+   */
   async #findNewlyInherited(): Promise<string[]> {
     const keys: string[] = [];
     for (const layer of await this.#layersAffectedBy([this.#rollback])) {
@@ -161,7 +167,10 @@ export class RollbackReview {
     return new Set([...chains.flat().map(topOf), ...rebased]);
   }
 
-  /** The store if every layer went back. What the planned rollback leaves alone, such as a secret, stays as it is. */
+  /**
+   * The store if every layer were rolled back. A key that the planned rollback selects but skips, such as a secret,
+   * stays as it is.
+   */
   readonly #complete: LayerSource = layer =>
     this.#completeLayers.getOrInsertComputed(layer, async prefix => {
       const { keys, writes, identity } = this.#rollback;
@@ -207,8 +216,8 @@ export class RollbackReview {
   }
 
   /**
-   * What must go back in one layer, for the members at these paths. That is the section that the user has selected in
-   * another layer, or if that does not suffice, the whole layer.
+   * The part of one layer that must be rolled back too, to restore the members at these paths. If the user selected
+   * /production/db/, that is /common/db/ if it suffices, and otherwise all of /common/.
    */
   async #findLaggingPart(
     prefix: string,
@@ -247,7 +256,9 @@ export class RollbackReview {
     };
   }
 
-  /** If a member has moved between layers, it must return to the first before it leaves the second. */
+  /**
+   * If a member has moved from layer A to layer B, A is rolled back first, so that applications never lack the member.
+   */
   async #inSafeOrder(parts: readonly RollbackPart[]): Promise<RollbackPart[]> {
     const layers = new Set((await Promise.all(parts.map(part => this.#chainsThrough(part)))).flat(2));
     const changes = new Map<RollbackPart, MemberChange[]>(parts.map(part => [part, []]));

@@ -1,4 +1,4 @@
-/* Plans a rollback. If that would not give applications their earlier values, it finds the rollbacks that do. */
+/* Plans a rollback. If applications would not get their earlier values, it finds the rollbacks to suggest instead. */
 
 import { directoriesOf } from '../../config/document/outline.ts';
 import { describeFindings } from '../../config/engine/findings.ts';
@@ -18,7 +18,7 @@ import { type RollbackPart, RollbackReview } from './rollback-review.ts';
 import { findSplitRevision } from './split-revision.ts';
 import { contextOfClient, identityFrom, loadPolicies } from './target.ts';
 
-/** One rollback of a way to undo a change completely. */
+/** One step in a sequence of rollbacks that undoes a change completely. */
 export interface RollbackStep extends RollbackPart {
   /** Whether its name begins with `only:`. */
   readonly isAlone: boolean;
@@ -28,7 +28,7 @@ export interface RollbackStep extends RollbackPart {
 export class IncompleteRollback extends Refusal {
   /** The message without its advice. */
   readonly problem: string;
-  /** The ways that give them those values. The steps of each are run in order. */
+  /** Alternative sequences of rollbacks, each of which restores the earlier values. */
   readonly ways: readonly (readonly RollbackStep[])[];
   /** The rollback that was refused, with `only:`. Undefined if it would write nothing. */
   readonly alone: (RollbackStep & { readonly plan: ReviewablePlan }) | undefined;
@@ -48,7 +48,10 @@ export class IncompleteRollback extends Refusal {
   }
 }
 
-/** A layer goes back whatever its environments get if its name begins with `only:`, or `isAlone` says that it did. */
+/**
+ * `only:` before the name skips the check for stray members. `isAlone` means that the caller has already removed that
+ * mark.
+ */
 export async function planRollback(
   client: object,
   name: KeySelection,
@@ -70,7 +73,7 @@ export async function planRollback(
   if (incomplete.length === 0) return { ...planned, findings: [...planned.findings, ...warnings] };
 
   const parts = await review.completeParts();
-  // Each of several steps is incomplete on its own.
+  // Each of several steps would be refused as incomplete, so they need `only:`.
   const steps = parts.map(part => ({ ...part, isAlone: parts.length > 1 }));
   const together = parts.length > 1 ? await findRollbackOfParent(context, parts, when, settings) : undefined;
   const { exclude = [], includeEncrypted = false } = settings;
@@ -126,8 +129,8 @@ async function planOneRollback(
 }
 
 /**
- * The rollback of the directory around several parts, which takes only one revision. Undefined if that would be refused, as
- * it is once the history beside the layers has been compacted.
+ * One rollback of the common parent directory, which restores several parts in one revision. Undefined if it would be
+ * refused, for example because the history of other keys in that directory has been compacted.
  */
 async function findRollbackOfParent(
   context: ClientContext,

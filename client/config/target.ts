@@ -16,7 +16,7 @@ import { withRecords } from './layer-records.ts';
 import { listPolicies, type Policy } from './policies.ts';
 
 export interface IdentityOption {
-  /** The path or the text of an age identity file. Default: that of the client. */
+  /** The path or the text of an age identity file. Default: the client's identity. */
   readonly identity?: string | undefined;
 }
 
@@ -93,8 +93,8 @@ export function byKey(entries: Iterable<Entry>): Map<string, Entry> {
 }
 
 /**
- * Each encryption gives another ciphertext. This replaces each value whose plain text the target already has by the
- * target's own ciphertext, so that it is no difference.
+ * Encrypting the same secret twice gives different ciphertexts. If the target already stores a value's secret, this
+ * substitutes the stored ciphertext, so that the key counts as unchanged.
  */
 export async function withoutReencryptions(
   { entries, policies, canonicalKey }: Target,
@@ -120,7 +120,10 @@ export async function withoutReencryptions(
   return result;
 }
 
-/** Whether `stored` is the encrypted form of `value`. Without an identity, that can be told only of a token. */
+/**
+ * Whether `stored` is the encrypted form of `value`. Without an identity, this recognises only a token with the same
+ * ciphertext.
+ */
 export async function isStoredAlready(
   policies: Target['policies'],
   { key, stored, value }: { readonly key: string; readonly stored: string; readonly value: string },

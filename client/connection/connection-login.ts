@@ -1,6 +1,6 @@
 /*
- * How a connection recovers from UNAUTHENTICATED. A refusal is a fact about one moment: a password is changed in two
- * steps, in its file and in the cluster, and a client may notice either step first.
+ * How a connection recovers from UNAUTHENTICATED. A refusal may be temporary: a password is changed in two steps, in
+ * its file and in the cluster, and a client may notice either step first.
  */
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { Failure } from '../../src/wire/errors.ts';
@@ -16,11 +16,16 @@ export const LOGIN_REQUEST_ID = 'login';
  * completes would count as anonymous.
  */
 const LOGIN_TIMEOUT_MS = 60_000;
-/** Requests wait for a login. One with the same password as before is likely to fail, so it must not hold them up. */
+/**
+ * Requests wait behind a login. A login that repeats a refused password will probably fail, so it gets a short timeout.
+ */
 const REPEATED_LOGIN_TIMEOUT_MS = 1_000;
 const BUSY_RETRY_DELAY_MS = 200;
 const MAX_LOGIN_BACKOFF_MS = 8_000;
-/** How long a fixed password may be rejected before that no longer counts as an operator's passing mistake. */
+/**
+ * A password that does not come from a file cannot change. Once it has been rejected for this long, errors have
+ * `needsRestart`.
+ */
 const FIXED_PASSWORD_GRACE_MS = 60_000;
 
 export function isUnauthenticated(error: unknown): error is Failure {
@@ -35,7 +40,7 @@ class Passwords {
   #refused: string | undefined;
   #lockedOutSince: number | undefined;
 
-  /** All links of a client share this, since it may reconnect between the two steps. */
+  /** All links of a client share one instance, since the client may reconnect in the middle of a password change. */
   static of(login: Login): Passwords {
     return Passwords.#byLogin.getOrInsertComputed(login, () => new Passwords(login));
   }
@@ -60,8 +65,9 @@ class Passwords {
   }
 
   /**
-   * Records that no password works at present, and returns the error to report. It has `needsRestart` once a fixed
-   * password has had its grace period. Whatever retries a denial goes by that, so nested retries end together.
+   * Records that no password works at present, and returns the error to report. After `FIXED_PASSWORD_GRACE_MS`, the
+   * error for a fixed password has `needsRestart`. Retry loops that can give up all check that flag, so nested loops
+   * end together.
    */
   recordLockout(error: Failure, now: number): Failure {
     this.#lockedOutSince ??= now;
@@ -86,9 +92,14 @@ export class LineLogin {
   #isPending = false;
   /** Why the last login has failed. */
   #error: Failure | undefined;
-  /** If the last login has repeated a password: the refusal that led to it, which stands unless that login succeeds. */
+  /**
+   * The refusal that made the last login repeat a password. It remains the error to report unless that login succeeds.
+   */
   #refusal: Failure | undefined;
-  /** The calls that were in flight when the last login was sent. The node may have checked them against the one before. */
+  /**
+   * The calls that were in flight when the last login was sent. The node may have checked them against the previous
+   * login.
+   */
   #idsBeforeLogin: ReadonlySet<number> = new Set();
   #failures = 0;
   /** When the same password may be sent again. */
@@ -133,7 +144,8 @@ export class LineLogin {
       this.#retryTimer = this.#clock.after(BUSY_RETRY_DELAY_MS, () => this.start());
       return;
     }
-    // A failed login alone is no lockout: a cluster without access control serves the connection anyway.
+    // It is a lockout only if a request was refused too. A cluster without access control serves a connection whose
+    // login failed.
     if (isUnauthenticated(error) && !error.retry && this.#refusal !== undefined)
       this.#error = this.#passwords.recordLockout(error, this.#clock.now());
     this.#failures = reply.ok ? 0 : this.#failures + 1;
@@ -158,7 +170,8 @@ export class LineLogin {
       else if (this.#clock.now() >= this.#repeatAt) this.#send(password, this.#error ?? error);
     }
     if (this.#isPending) return { ...error, retry: true };
-    // The node has just accepted the login again. It may be behind, and know only a login that the leader has ended.
+    // The node accepts the login but refuses the request. It may be behind, and not know that the leader has
+    // invalidated the login.
     return this.#error ?? (id === undefined ? { ...error, retry: true } : { ...error, loginAccepted: true });
   }
 }

@@ -8,10 +8,7 @@ import { notifyListeners } from './notifications.ts';
 export interface ClientEvents {
   /** A node has responded, and receives the requests from now on. */
   readonly connected: { readonly address: string };
-  /**
-   * The connection was lost or the node cannot serve requests, and the client moves on to the next address. Before the
-   * first connection, this is emitted only once all addresses have failed.
-   */
+  /** The client has left its node. Before the first connection, this means that all addresses have failed. */
   readonly disconnected: { readonly address: string; readonly reason: string };
   /** The leader changed. The first event names the current leader. */
   readonly leader: Extract<ClusterEvent, { readonly type: 'leader' }>;

@@ -1,6 +1,7 @@
 /*
  * An application may pass one signal, such as its shutdown signal, to millions of calls, so a call must not leak memory
- * on it. A result of `AbortSignal.any` that still has a listener lives as long as its sources. These links end with the call.
+ * on it. A result of `AbortSignal.any` that still has a listener lives as long as its sources. These functions instead
+ * unlink their signal when the call ends.
  */
 
 import { onAbort } from '../../src/ports/abort.ts';

@@ -6,16 +6,13 @@ import type { KeepOptions } from '../options.ts';
 import { createCandidate, toHandle } from './lock.ts';
 import type { QueueEntry } from './lock-queue.ts';
 
-/** The context of work that must run on only one instance at a time. */
+/** What `lead` and `once` pass to their callback. */
 export interface Turn {
-  /**
-   * Aborted when the work must stop: the lock or leadership was lost (so another instance may have started), the
-   * caller's `signal` was aborted, or the client was closed.
-   */
+  /** Aborted when the lock or leadership is lost, the caller's `signal` is aborted, or the client is closed. */
   readonly signal: AbortSignal;
-  /** The fencing token: a number that is greater than that of every earlier holder. */
+  /** The fencing token, which increases with each holder. */
   readonly fence: number;
-  /** A condition for writes (`if: turn.guard`). After a loss, the write fails with CONFLICT. */
+  /** Pass it as `if`, and the write fails with CONFLICT after a loss. */
   readonly guard: Condition & { readonly key: string; readonly create: number };
 }
 

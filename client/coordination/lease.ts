@@ -25,12 +25,8 @@ const EXPIRY_MARGIN_MS = 2_000;
 type RenewalObserver = (rejection: ClientError | undefined) => void;
 
 /**
- * A lease that is kept alive automatically. Keys that were set with its `id` are removed when it expires or is revoked.
- *
- * `isHeld` and `lost` use this process's clock, counted from when the last successful renewal was sent. The cluster
- * starts counting later, so the lease is reported lost here before it expires there. A paused process notices too late,
- * so fence each critical write with a condition on a key of the lease. The lease is also lost if the cluster is
- * replaced, for example by a restore.
+ * A lease that the client renews. `isHeld` and `lost` use this process's clock, and report a loss before the cluster
+ * expires the lease. A paused process notices too late, so give each critical write a condition on a key of the lease.
  */
 export class Lease {
   readonly id: number;
@@ -126,14 +122,13 @@ export class Lease {
     return this.#lostController.signal;
   }
 
-  /** Whether the lease is valid now. */
   get isHeld(): boolean {
     return !this.#isRenewalStopped && this.#context.clock.now() < this.#validUntil;
   }
 
   /**
-   * Revokes the lease and removes its keys. Rejects if no node confirms it in time; the client then retries in the
-   * background, and the error's `failure.until` is the time (ISO 8601) at which the lease expires.
+   * Ends the lease and removes its keys. If no node confirms that in time, it rejects, and the client retries in the
+   * background. The error's `failure.until` is the time (ISO 8601) at which the lease expires.
    */
   revoke(options?: CallOptions): Promise<void> {
     return ignoreUnhandled(this.#revoke(options));

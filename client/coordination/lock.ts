@@ -16,49 +16,39 @@ const OUTAGE_POLL_INTERVAL_MS = 250;
 
 /** What locks and leaderships have in common. */
 export interface HeldEntry {
-  /** The key of the holder. It is removed when the lock or leadership ends. */
+  /** The holder's key, under `/locks/` or `/elections/`. Keys without a lease are ignored there. */
   readonly key: string;
-  /** The fencing token: a number that is greater than that of every earlier holder. */
+  /** The fencing token, which increases with each holder. */
   readonly fence: number;
   /**
-   * A condition for writes (`if: lock.guard`), which then fail with CONFLICT once this client is no longer the holder.
+   * Pass it as `if`, and the write fails with CONFLICT once this client is no longer the holder. In another namespace,
+   * pass this very object and not a copy.
    */
   readonly guard: Condition & { readonly key: string; readonly create: number };
   /**
-   * Aborted, with the reason, when the lock or leadership is lost. Not aborted by `release` or `resign`. Closing the
-   * client aborts it only while a callback of `withLock` runs.
+   * Aborted when the lock or leadership is lost, but not by `release` or `resign`. `close` aborts it only in
+   * `withLock`.
    */
   readonly lost: AbortSignal;
-  /** Whether the lock or leadership is still held, according to this process's clock. */
+  /** According to this process's clock. */
   readonly isHeld: boolean;
-  /**
-   * Supports `await using`. Never rejects, so that it cannot mask an error from the block; an unconfirmed release is
-   * retried in the background.
-   */
+  /** Supports `await using`. Never rejects. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-/**
- * A lock that this client holds. If it is lost, `lost` is aborted before another client acquires it, unless this
- * process was paused. Even after a pause, a write with `guard` is rejected once the lock is lost.
- */
 export interface Lock extends HeldEntry {
   readonly name: string;
   /**
-   * Releases the lock to the next waiter. Rejects if no node confirms it in time; the client then retries in the
-   * background, and the error's `failure.until` is the time (ISO 8601) at which the lock expires.
-   *
-   * For a lost lock, it resolves at once. The client frees that lock in the background, no sooner than a tenth of the
-   * TTL after the loss.
+   * Rejects like `revoke` of a lease. For a lost lock it resolves at once, and the client frees the lock in the
+   * background, no sooner than a tenth of the TTL after the loss.
    */
   release(): Promise<void>;
 }
 
-/** An election that this client has won. */
 export interface Leadership extends HeldEntry {
   readonly name: string;
   readonly value: string;
-  /** Gives up the leadership; the next client in the queue leads at once. Rejects like `release` of a lock. */
+  /** Hands over to the next candidate. Rejects like `revoke` of a lease. */
   resign(): Promise<void>;
 }
 

@@ -1,4 +1,7 @@
-/* Removes the records of finished runs that had no `keep`. They have no lease, since a migration's must not expire. */
+/*
+ * Prunes the records of finished runs that had no `keep`. They cannot simply expire, or an old migration would run
+ * again.
+ */
 import type { Clock } from '../../src/ports/clock.ts';
 import { prefixEnd } from '../../src/wire/key-order.ts';
 import { LIMITS } from '../../src/wire/limits.ts';
@@ -9,7 +12,10 @@ import { DEFAULT_KEEP_SECONDS, finishTimeOf, recordPrefixOf } from './run-record
 
 /** A record stays until its job has this many newer ones, and until it is `DEFAULT_KEEP_SECONDS` old. */
 export const MIN_KEPT_RECORDS = 10_000;
-/** Pruning lists all records of a job. It is rare enough that a run lists this many on average, however many there are. */
+/**
+ * Pruning lists all records of a job, so it happens at random, just often enough that a run lists this many records on
+ * average.
+ */
 const LISTED_RECORDS_PER_RUN = 100;
 
 interface Context extends Pick<ClientContext, 'request' | 'random'> {
@@ -22,7 +28,7 @@ interface FinishedRecord {
   readonly time: number;
 }
 
-/** Called after each finished run. The run is done either way, so a failed request only leaves the records to a later one. */
+/** Called after each finished run. A failed request is ignored, since a later run will prune the records. */
 export async function pruneSometimes(
   context: Context,
   name: string,
@@ -59,7 +65,7 @@ async function* listFinished(
   id: string,
   options: CallOptions,
 ): AsyncGenerator<FinishedRecord> {
-  // At the depth of this job's ids, all records of the job `name/other` are one entry.
+  // With this depth, the records of a nested job such as `name/other` collapse into one entry.
   const fields = { prefix: recordPrefixOf(name), values: true, depth: id.split('/').length };
   let after: string | undefined;
   do {

@@ -69,7 +69,7 @@ class Run {
   readonly #subject: string;
   readonly #record: RunRecord;
   readonly #denials: DenialRetries;
-  /** Once this instance has begun the work, it outlasts denials. */
+  /** Once this instance has begun the work, it retries after a denial instead of rejecting. */
   #hasBegun = false;
   /** Set once this instance has finished the work. If it then loses the lock, it only has to write the record. */
   #hasFinished = false;
@@ -119,8 +119,8 @@ class Run {
   }
 
   /**
-   * Rejects unless the work is done. Only work that has read `turn.signal` can have stopped early. Asking the
-   * `AbortSignal` who has read it would not do, since Node's own code reads it too.
+   * Rejects unless the work is done. Work that never read `turn.signal` cannot have stopped early, so a getter on the
+   * turn records the read. Watching the `AbortSignal` itself would not work, since Node.js reads it too.
    */
   async #runWork(turn: Turn, before: Progress): Promise<'finished' | 'recorded'> {
     let hasReadSignal = false;
@@ -150,7 +150,7 @@ class Run {
     return 'finished';
   }
 
-  /** The error to reject with if the caller's signal or `close` has ended the turn. A lost lock is no stop. */
+  /** The error for a turn that the caller's signal or `close` has stopped. Undefined for a lost lock. */
   #stopErrorOf({ signal: { aborted, reason } }: Turn): ClientError | undefined {
     const { signal } = this.#options;
     if (!aborted) return undefined;
@@ -159,7 +159,10 @@ class Run {
     return interruptedError('once', signal, `${this.#subject} was stopped, and is not done`);
   }
 
-  /** Gives the attempt back, unless the work has set its own record. The caller is leaving, so nothing is retried. */
+  /**
+   * Records a stop in place of the attempt, unless the work has marked itself done. The caller is leaving, so nothing
+   * is retried.
+   */
   async #recordStop(turn: Turn, { attempts, stops }: Progress): Promise<'done' | 'unfinished'> {
     try {
       if ((await this.#record.read()) === 'done') return 'done';

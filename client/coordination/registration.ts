@@ -1,7 +1,7 @@
 /*
- * A lock must end when in doubt, but a registration must stay: a missing instance takes down a service that works. So
- * once its first write has succeeded, a registration watches its key, and writes it again whenever it is missing, until
- * it is withdrawn. No error ends it. It yields only to a later registration of the same key.
+ * When in doubt, a lock must end, but a registration must stay, because a missing instance takes down a working
+ * service. So after its first write, a registration watches its key, and rewrites the key whenever it is missing. No
+ * error stops that. Only `withdraw` does, or a later registration of the same key.
  */
 import { sleep } from '../../src/ports/clock.ts';
 import { NEW_CLUSTER_OFFSET } from '../../src/wire/limits.ts';
@@ -40,9 +40,8 @@ interface KeyState {
 const registrationsByClient = new WeakMap<AbortSignal, Map<string, readonly Registration[]>>();
 
 /**
- * A service instance that this client keeps registered, through outages, denials and restores. Another process that
- * registers the same id takes over (see `successor`) until its registration ends. If this client registers the same id
- * again, this registration ends for good.
+ * A service instance that this client keeps registered, through outages, denials and restores. If another process
+ * registers the same id, this registration waits until the other one ends.
  */
 export class Registration {
   readonly service: string;
@@ -64,13 +63,13 @@ export class Registration {
   #rev = 0;
   /** The highest revision that is known of the clusters that were replaced. */
   #revBeforeRestore = 0;
-  /** Set if there was a successor when the cluster was replaced: until this time, that one may write the key first. */
+  /** Set if this instance had a successor before a restore. It does not write the key before this time. */
   #yieldsUntil: number | undefined;
   #lastNotifiedState = '';
   /** Whether the first write has succeeded. Until then, `#reconcile` would race it, and leak a lease. */
   #hasStarted = false;
   #isReconciling = false;
-  /** The rejection that each activity has last got, unless it has succeeded since. */
+  /** The last rejection of each activity. A success clears it. */
   readonly #rejections: Record<'renew' | 'write' | 'watch', Error | undefined> = {
     renew: undefined,
     write: undefined,
@@ -129,7 +128,7 @@ export class Registration {
     return this.#ownsKey && this.#lease?.isHeld === true && !this.#isStopped;
   }
 
-  /** The instance that was registered later under the same id, while it is registered. */
+  /** The instance that has taken over this id, if any. */
   get successor(): Instance | undefined {
     const { id } = this.instance;
     const keyState = this.#keyState;
@@ -139,7 +138,7 @@ export class Registration {
     return parseInstance(id, keyState.value) ?? { id, address: keyState.value };
   }
 
-  /** The error, such as DENIED, with which the cluster rejects the registration at present. It keeps retrying. */
+  /** Why the cluster currently rejects the registration, such as DENIED. The client keeps retrying. */
   get failure(): Error | undefined {
     const { renew, write, watch } = this.#rejections;
     return renew ?? write ?? watch;
@@ -154,7 +153,7 @@ export class Registration {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Deregisters the instance. Rejects like `revoke` of a lease if no node confirms it in time. */
+  /** Rejects like `revoke` of a lease. */
   withdraw(): Promise<void> {
     this.#listeners.clear();
     this.#stop();
@@ -219,8 +218,8 @@ export class Registration {
   }
 
   /**
-   * Ends this registration, and leaves the key to the sibling that is in force. An unconfirmed first write may have been
-   * applied, so the sibling takes the key back before the revocation can remove it.
+   * Ends this registration. If its first write failed, that write may still have been applied, and revoking its lease
+   * would then remove the key. So the client's active registration of the key first takes the key back.
    */
   #giveWay(): void {
     this.#stop();
@@ -378,8 +377,9 @@ export class Registration {
   }
 
   /**
-   * Nobody renews the lease of a restored key, so a live instance need not wait for it to expire. But a replaced one
-   * must not displace its replacement, whether it has seen that one or only the backup has.
+   * Whether this instance may overwrite a key that came from a backup. Nobody renews that key's lease, so there is no
+   * need to wait for its expiry. But if B has taken over the id from A, A must not displace B. So the answer is no if
+   * this instance had a successor, or if the key has another value and is newer than all that this instance has seen.
    */
   #outranksRestoredKey(keyState: KeyState): boolean {
     if (!isRestored(keyState, this.#rev) || this.#yieldsUntil !== undefined) return false;

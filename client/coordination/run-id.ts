@@ -1,6 +1,9 @@
-/** Their digits can look like a time by chance. */
+/** The digits of a UUID can look like a time by chance. */
 const UUID_PATTERN = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/gi;
-/** `git describe` puts a g before a hash. Two months are spelt in hexadecimal, as in 05feb2027. */
+/**
+ * Matches a commit hash, to which `git describe` adds a g. It excludes dates such as 05feb2027, which are hexadecimal
+ * too.
+ */
 const HASH_PATTERN = /^(?!\d*(?:feb|dec)?\d*$)g?[\da-f]{7,}$/i;
 
 /** A year, alone or with the other digits of a date, as in 20270105 or 05012027. */
@@ -9,8 +12,8 @@ const YEAR_PATTERN = /^(?:20\d\d(?:[0-5]\d+)?|(?:[0-3]\d){2}20\d\d)$/;
 const UNIX_TIME_PATTERN = /^[12]\d{9}(?:\d{3}){0,3}$/;
 
 /**
- * Whether the id of a run has a year or a Unix time. Such an id does not come again, so its record may be pruned. Any other
- * may be that of a migration, which must never run again, or that of a daily job, which must.
+ * Whether the id of a run has a year or a Unix time. Such an id is never used again, so its record may be pruned. Any
+ * other id is ambiguous: `v42` must never run again, but `monday` must.
  */
 export function hasTime(id: string): boolean {
   const words = id.replace(UUID_PATTERN, ' ').split(/[^a-z\d]+/i);

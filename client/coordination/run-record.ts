@@ -7,7 +7,10 @@ import type { Turn } from './lead.ts';
  * every release, the record of an unfinished run starts with `attempt N `.
  */
 const UNFINISHED_PATTERN = /^attempt (\d+) (?:after (\d+) stops )?/;
-/** Matches a finished record that may be pruned. It names its job, since the keys of the job `a/b` are among those of `a`. */
+/**
+ * Matches a finished record that may be pruned. The record names its job, since the prefix of the job `a` also covers
+ * the job `a/b`.
+ */
 const PRUNABLE_PATTERN = /^done by .*? at (\S+Z) for (".*")$/s;
 
 /** Without `keep`, an unfinished record expires after this time, and a finished one stays at least as long. */

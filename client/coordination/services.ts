@@ -35,27 +35,27 @@ export class Services {
     });
   }
 
-  /** Resolves when the list is loaded. Rejects like `Cached.ready`. */
+  /** Like `ready` of a cache. */
   get ready(): Promise<void> {
     return this.#cache.ready;
   }
 
-  /** Resolves when the list is no longer kept up to date: it was closed, or `failure` says why. */
+  /** Like `ended` of a cache. */
   get ended(): Promise<void> {
     return this.#cache.ended;
   }
 
-  /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
+  /** Like `isCurrent` of a cache. */
   get isCurrent(): boolean {
     return this.#cache.isCurrent;
   }
 
-  /** The latest revision that the list contains. */
+  /** Like `rev` of a cache. */
   get rev(): number {
     return this.#cache.rev;
   }
 
-  /** All registered instances, in the order of their ids. If there are none, `keepLast` lists the last ones. */
+  /** The instances, in the order of their ids. */
   list(): readonly Instance[] {
     const instances = this.#registered.length > 0 ? this.#registered : (this.#last?.list() ?? []);
     // The application may modify what it gets. Copying `meta` too would cost as much as parsing it.
@@ -67,7 +67,7 @@ export class Services {
     return this.#cache.onChange(() => listener(this.list()));
   }
 
-  /** The error that ended the updates, or a denial while it lasts. */
+  /** Like `failure` of a cache. */
   get failure(): Error | undefined {
     return this.#cache.failure;
   }

@@ -6,12 +6,11 @@ import type { KeySelection } from './key-selection.ts';
 import { readPastState, readState } from './key-state.ts';
 import { type SelectionOptions, selectScopes } from './name-neighbours.ts';
 
-/** A key whose value differs between two states. */
 export interface Difference {
   readonly type: 'added' | 'removed' | 'changed';
   /** The key without the prefix that was compared. */
   readonly path: string;
-  /** Only in a plan, for the outline of a directory around the target. Its `path` is this key too. */
+  /** Set if a plan changes an outline outside its target. `path` is then the same whole key. */
   readonly key?: string;
   /** Null if the key was added. */
   readonly before: string | null;
@@ -22,7 +21,7 @@ export interface Difference {
 export interface Diff {
   /** In key order. */
   readonly differences: readonly Difference[];
-  /** The paths that were not compared, because the key has a lease in one of the two states. */
+  /** The paths that were not compared, because they have a lease. */
   readonly leased: readonly string[];
 }
 

@@ -11,8 +11,9 @@ import type { CallOptions } from '../options.ts';
 import { revisionAt } from './history.ts';
 
 /**
- * All keys with a prefix, or one `key`. With `recursive`, also the keys below that key, which begin with `key/`. A
- * string that ends in a letter or digit is such a name: `/app` covers `/app` and `/app/db`, but not `/application`.
+ * A prefix, or one `key`, which with `recursive` includes the keys below `key/`. The string `/app` covers `/app` and
+ * `/app/db`, but not `/application`. If it is compared with a prefix such as `/b/`, it means `/app/`, and is rejected
+ * if `/app` is itself a key.
  */
 export type KeySelection = string | { readonly key: string; readonly recursive?: boolean | undefined };
 

@@ -91,8 +91,8 @@ export async function readPastState(
     }
   };
   const target = typeof keys === 'string' || keys.recursive ? { prefix: baseOf(keys) } : keys;
-  // One compacted key makes the lookup fail for the whole prefix. Then start from the revision that the first key
-  // gives. The reads below name any key that is compacted at that revision.
+  // If one key is compacted, resolving the time fails for the whole prefix. In that case, resolve it for the first key
+  // alone. The reads below then report each key that is compacted at that revision.
   reader.rev = (await revisionOf(target)) ?? (await revisionOf({ key: (reader.unread[0] as KeyRange).key }));
   const matters = (key: string): boolean =>
     rangesOf(keys).some(range => isInRange(key, range)) && !exclusion.covers(key.slice(base.length));

@@ -14,8 +14,7 @@ import { type KeySelection, rangeOfPrefix, rangesOf, resolveScopes, type Scope }
 
 export interface SelectionOptions extends CallOptions {
   /**
-   * Whether a string such as `/app` selects every key that starts with it, including `/app.port` and `/apps`. By default
-   * it does not, and a process warning names such a key. False omits that warning.
+   * If true, `/app` also selects `/app.port` and `/apps`. By default, such a key causes a warning, which false omits.
    */
   readonly plainPrefix?: boolean | undefined;
 }

@@ -5,7 +5,10 @@ import { ignoring } from '../errors.ts';
 import type { Entry } from '../results.ts';
 import { readTogether } from './surroundings.ts';
 
-/** A `txn` is cheaper for more keys. But the client treats it as a write: it may wait for a session, or not be retried. */
+/**
+ * For more keys, one `txn` is cheaper. Fewer keys avoid it, because a `txn` counts as a write: it may wait for a
+ * session, or not be retried.
+ */
 const MAX_SINGLE_READS = 48;
 const REJECTIONS = ['DENIED', 'BAD_REQUEST', 'TOO_LARGE', 'UNKNOWN_OP', 'WRONG_STAGE'] as const;
 

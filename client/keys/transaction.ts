@@ -23,7 +23,7 @@ const MAX_RETRY_DELAY_MS = 1_000;
 const READ_GRACE_MS = 500;
 const MIN_DEADLINE_CHECK_INTERVAL_MS = 25;
 
-/** Options of the whole transaction, which a shared object may also pass to its writes. */
+/** `tx.set` and `tx.add` accept and ignore these, so that they can share an options object with the transaction. */
 const SHARED_OPTIONS = ['message', 'signal', 'timeout'];
 const SET_OPTIONS = ['lease', ...SHARED_OPTIONS];
 const ADD_OPTIONS = ['ttl', 'window', ...SHARED_OPTIONS];
@@ -31,22 +31,14 @@ const ADD_OPTIONS = ['ttl', 'window', ...SHARED_OPTIONS];
 export interface Transaction {
   /** Reads a key; null if it does not exist. Sees this transaction's own writes. */
   get(key: string): Promise<string | null>;
-  /** Writes a key at commit. `lease` attaches it to a lease. */
   set(key: string, value: string, options?: { readonly lease?: number | undefined }): void;
-  /**
-   * Increments a key at commit, like `client.add`. Concurrent increments cause a retry only if the transaction has also
-   * read the key.
-   */
+  /** Concurrent increments cause a retry only if the transaction has also read the key. */
   add(key: string, by?: number, options?: Pick<AddOptions, 'ttl' | 'window'>): void;
-  /** Removes a key, or every key that begins with `prefix`, when the transaction is committed. */
   remove(target: string | { readonly prefix: string }): void;
 }
 
 export interface TransactionOptions extends WriteOptions {
-  /**
-   * Additional conditions, each with its `key`, such as the `guard` of a lock. If one fails, the transaction rejects
-   * with CONFLICT instead of retrying.
-   */
+  /** Additional conditions, such as a lock's `guard`. If one fails, the transaction rejects with CONFLICT. */
   readonly if?: Condition | readonly Condition[] | undefined;
 }
 

@@ -12,14 +12,14 @@ import { type CacheOptions, type Staleness, View } from './view.ts';
 import type { CacheChange } from './view-feed.ts';
 
 /**
- * The cache that `client.cached` returns. It is always consistent at one revision, and keeps working during an outage.
- * It lags slightly behind the cluster; for a linearizable read, use `client.get`.
+ * A cache is always consistent at one revision, and keeps working during an outage. It lags slightly behind the
+ * cluster.
  */
 export class Cached {
   readonly prefix: string;
-  /** Resolves when the cache is no longer kept up to date: it was closed, or `failure` says why. */
+  /** Resolves when the updates have ended, through `close` or a `failure`. */
   readonly ended: Promise<void>;
-  /** The revision and age of the entries while the cache is not current. Undefined before they are loaded. */
+  /** Set while the loaded entries are not current. */
   declare readonly stale?: Staleness | undefined;
   readonly #view: View;
   readonly #ready: Promise<void>;
@@ -63,17 +63,15 @@ export class Cached {
   }
 
   /**
-   * Resolves when all entries are loaded, from the cluster or from the `cacheFile`. Rejects if a node rejects the watch,
-   * or the cache is closed first. If the client has an explicit `timeout` and there is no usable file, it also rejects
-   * when no node responds in that time, which ends the cache. A cache whose `ready` is never accessed keeps retrying,
-   * because nobody would handle that error.
+   * Resolves when all entries are loaded, from the cluster or the `cacheFile`. Rejects if a node refuses the watch, the
+   * cache is closed, or an explicit `timeout` of the client passes. The timeout counts only once `ready` is accessed.
    */
   get ready(): Promise<void> {
     this.#isReadyAwaited = true;
     return this.#ready;
   }
 
-  /** The value of a key; undefined if it does not exist or is not loaded yet. */
+  /** Undefined if the key does not exist or is not loaded yet. */
   get(key: string): string | undefined {
     const entry = this.#entries.get(key);
     const value = entry?.value ?? undefined;
@@ -83,7 +81,7 @@ export class Cached {
     return value;
   }
 
-  /** A key with its value and revisions; undefined if it does not exist or is not loaded yet. */
+  /** Like `get`, with the revisions. */
   entry(key: string): Entry | undefined {
     return this.#entries.get(key);
   }
@@ -103,22 +101,18 @@ export class Cached {
     return this.#view.rev;
   }
 
-  /**
-   * Whether the watch is connected and caught up. False before the initial load, while no node is reachable, and after
-   * `close`; the entries may then be stale.
-   */
+  /** Whether the watch is connected and caught up. */
   get isCurrent(): boolean {
     return this.#view.isCurrent;
   }
 
-  /** The error that ended the updates, or a denial while it lasts. */
+  /** The error that ended the updates, or a current rejection of the login or permission. */
   get failure(): Error | undefined {
     return this.#view.failure ?? this.#view.denial;
   }
 
   /**
-   * Calls the listener after each revision that changed something, with all its changes. The initial load counts as a
-   * change too. Returns a function that removes the listener.
+   * Calls the listener for the initial load, and for each later revision. Returns a function that removes the listener.
    */
   onChange(listener: (changes: readonly CacheChange[]) => void): () => void {
     this.#listeners.add(listener);

@@ -1,7 +1,7 @@
 /*
- * The environment around a key or a prefix, for a reader that names its keys as it goes, and takes each as it is: a
- * template, or the command of `watch`. Such a reader may use several environments, so an unclear base is an error of its
- * lookup, and no hold of the view.
+ * Looks up keys through the bases of their layer, for a template or the command of `watch`. Such a reader names its
+ * keys while it runs, and may use several environments. So a missing or ambiguous base fails only that lookup, and does
+ * not hold the whole view.
  */
 import { baseKeyOf, parseBase } from '../../config/document/base.ts';
 import { hasOutlineName } from '../../config/document/listing.ts';
@@ -83,8 +83,9 @@ export class EnvironmentLookup {
   }
 
   /**
-   * Undefined if the stored entries of the target are the answer, or are still loading. A stored key wins over any base,
-   * so it costs no further read. Throws KEY_NOT_FOUND if a base is missing or unclear.
+   * The environment in which to look up a target. Undefined if the caller should use the stored entries, or they are
+   * still loading. A stored key overrides any base, so it needs no further read. Throws KEY_NOT_FOUND if a base is
+   * missing or unclear.
    */
   around(target: WatchTarget, entriesOf: EntryLookup): KeyEnvironment | undefined {
     const stored = entriesOf(target);
@@ -105,7 +106,7 @@ export class EnvironmentLookup {
     return 'prefix' in target && this.#bases.has(target.prefix);
   }
 
-  /** Adds the way on to the denial of a base. */
+  /** If a base is denied, adds advice to the error. */
   explain(target: WatchTarget, error: Error): Error {
     const base = nameOfTarget(target);
     const [layer] = [...this.#bases].find(([, named]) => named === base) ?? [];

@@ -1,7 +1,7 @@
 /*
- * Finds the layer around a section or a key, by asking each outer directory for its base key. A plain prefix must not pay
- * for that, so the requests go out with the first read of a feed, and take no watch. They are repeated before a view
- * publishes a change that may have moved values into a new base.
+ * Finds the layer that contains a section or a key, by reading the base key of each outer directory. Most prefixes are
+ * in no layer and must not get slower, so these reads go out in parallel with a feed's first read, and open no watch.
+ * They are repeated before a view publishes a change that may have moved values into a new base.
  */
 import { baseKeyOf } from '../../config/document/base.ts';
 import { parentsOf } from '../../config/document/paths.ts';
@@ -23,7 +23,7 @@ interface FinderOwner {
 export class LayerFinder {
   readonly #context: ClientContext;
   readonly #owner: FinderOwner;
-  /** A layer stays one, so that its reader notices the loss of its base key. */
+  /** A layer is never removed from this set, so that its reader notices if the base key vanishes. */
   readonly #layers = new Set<string>();
   #pendingCount = 0;
 
@@ -36,7 +36,7 @@ export class LayerFinder {
     return this.#pendingCount > 0;
   }
 
-  /** It only grows, so it tells whether `layerAround` may have a new answer. */
+  /** The count only grows, so a change means that `layerAround` may have a new answer. */
   get layerCount(): number {
     return this.#layers.size;
   }
@@ -51,14 +51,17 @@ export class LayerFinder {
     this.#layers.add(layer);
   }
 
-  /** During an outage, the layers of a cache file stand in for the answers. */
+  /** During an outage, takes the layers from a cache file instead of the cluster. */
   addSaved({ sections }: SavedView): void {
     for (const { target, entries } of sections)
       if ('prefix' in target && entries.some(({ key }) => key === baseKeyOf(target.prefix)))
         this.add(target.prefix);
   }
 
-  /** Asks the directories around those of these targets that are in no known layer. A prefix has its own base key. */
+  /**
+   * Looks for the layer of each target that is in no known layer. A prefix's own base key is skipped, since its feed
+   * reads that key.
+   */
   ask(targets: readonly WatchTarget[]): void {
     const directories = targets
       .filter(target => this.layerAround(nameOfTarget(target)) === undefined)
@@ -86,7 +89,7 @@ export class LayerFinder {
       // The feeds get the same denial, and report it.
       onDenial() {},
     };
-    // The first update is a read with the retries of a feed. The stream would be opened only for the second.
+    // Takes only the first update of a watch. That is a plain read with a feed's retry logic, and opens no stream.
     const updates = watch(this.#context, { key: baseKeyOf(directory) }, { initial: true, signal }, hooks);
     const { value } = (await updates.next().catch(ignoring('DENIED', 'BAD_REQUEST', 'TOO_LARGE'))) ?? {};
     await updates.return();

@@ -1,7 +1,9 @@
 /*
- * Cuts the same section out of several layers, so that a reader can take the parts for layers of their own. What a layer
- * has at or above the section matters too: a null or a value there may hide the section of the earlier layers, and a JSON
- * object may contain it. `read` decides that, on a skeleton in which one probe stands for a layer's keys in the section.
+ * Cuts the same section, such as `db/`, out of several layers, so that a reader can merge the sections like layers.
+ *
+ * What a layer has at or above the section matters too: a null or a value at `db` may hide the section of earlier
+ * layers, and a JSON object may contain it. To find out cheaply, `read` merges a skeleton of each layer, in which one
+ * dummy key, the probe, stands for all keys in the section.
  */
 import { flatten } from '../../config/document/flatten.ts';
 import { hasOutlineName } from '../../config/document/listing.ts';
@@ -39,7 +41,7 @@ export function sectionsOf(layers: readonly StoredLayer[], path: string, reader:
   const directory = directoryOf(path);
   const sections = directorySectionsOf(layers, directory, reader);
   if (directory === path) return sections;
-  // The nulls among these members are in the outline of their directory, which the result lacks.
+  // The result lacks the directory's outline, which records the nulls. So the keys that a null erases are dropped here.
   const visibleKeys = new Set(Array.from(read(sections, reader.options).values(), ({ key }) => key));
   return sections.map(section => {
     const prefix = section.prefix + path.slice(directory.length);
@@ -64,7 +66,7 @@ function directorySectionsOf(
   );
   const reading = read(skeleton, { ...options, plainValues: 'json', limitsDepth: false }, parseJson);
   const visibleKeys = new Set(Array.from(reading.values(), ({ key }) => key));
-  // A reader that keeps the keys below a value takes each key as it is, and does not look into one.
+  // A reader that keeps the keys below a value never looks for members inside a JSON value.
   const way = options.keysBelowValue === 'kept' ? [] : wayTo(directory, reading.document());
   const outer = way.flatMap(member => member?.source ?? member?.base ?? []).at(-1);
   const members = [...membersOf(way.at(-1))].flatMap(([name, { source, value }]) =>

@@ -1,7 +1,7 @@
 /*
- * Completes the layers that a reader names with their bases (config/document/base.ts). A base that is not named goes
- * below its layer. So a list that names every base stays as it is. The bases of a section, such as /production/db/, are
- * the same section in the bases of its layer.
+ * Adds the bases (config/document/base.ts) to the layers that a reader names. A base that the reader has not named is
+ * inserted below its layer, so a list that names every base stays as it is. The base of a section such as
+ * /production/db/ is the same section of the layer's base: /common/db/.
  */
 import { baseKeyOf, chainOf, parseBase } from '../../config/document/base.ts';
 import { isOutline } from '../../config/engine/read.ts';
@@ -53,7 +53,7 @@ export class LayerStack {
     }
   }
 
-  /** The layer of the feed that has the keys of one of `prefixes`. */
+  /** The whole layer for one of `prefixes`, which may be a section. */
   layerOf(prefix: string): string {
     return this.sections.get(prefix) ?? prefix;
   }
@@ -131,7 +131,10 @@ export function describeUnreadBase(base: string, layer: string, denial?: Error, 
   return `the base ${excerpt(base)} of ${excerpt(layer)} ${problem}, or ${adviseAlone(layer + path)}`;
 }
 
-/** `apply` leaves the key when it drops a base. So a layer without it has been emptied, or overwritten by mistake. */
+/**
+ * `apply` keeps the base key even when it drops a base. So a layer that loses this key was emptied or overwritten by
+ * mistake.
+ */
 export function describeLostBase(base: string, layer: string): string {
   return `${excerpt(layer)} has lost the key that names its base ${excerpt(base)}; restore it with raftline apply`;
 }

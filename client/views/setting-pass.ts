@@ -30,7 +30,10 @@ export interface Fault {
 
 /** One interpretation of the merged document by the default of a setting. */
 export class Pass {
-  /** The value that the layers up to each one give, last layer first. A layer that contributes nothing is left out, and so is one that a null erases. */
+  /**
+   * The merged value of all layers, then without the last layer, and so on, as fallbacks for an invalid value. Layers
+   * that contribute nothing, or that a null erases, are left out.
+   */
   readonly candidates: readonly Result[];
   /** The valid value of each key that was read, or its last valid one. */
   readonly parsed = new Map<string, unknown>();
@@ -71,7 +74,9 @@ export class Pass {
     return undefined;
   }
 
-  /** A key that a later layer overrides has no effect, and is left out. Any member overrides a name without a value. */
+  /**
+   * The faults that no later layer overrides. A YAML name without a value is also overridden by any member below it.
+   */
   faultsOf(result: Result | undefined): Fault[] {
     return [...this.#faults.values()].filter(({ layer, path, stored }) => {
       const isNull = stored !== undefined && stored.text === undefined;
@@ -89,7 +94,7 @@ export class Pass {
     return [...(result?.secrets ?? []), ...rejected];
   }
 
-  /** An empty object takes all keys below its path. A null default does so only in an exact document. */
+  /** A default of `{}` takes all keys below its path. A default of null takes them only in an exact document. */
   #interpreterOf(path: string, defaults: unknown): Interpreter<unknown> {
     const parse = (stored: StoredValue) => this.#parse(stored, path, defaults);
     const properties = propertiesOf(defaults);
@@ -124,7 +129,7 @@ export class Pass {
     const keys = this.hidden.has(key) ? [] : layer.keysBelow(key);
     if (keys.length === 0) return;
     this.hidden.set(key, keys);
-    // The hidden keys need their last valid values again once this one is removed.
+    // Keep the last valid values of the hidden keys, which are needed again once the value that hides them is removed.
     for (const [other, value] of this.#lastParsed)
       if (other.startsWith(`${key}/`)) this.parsed.set(other, value);
   }
@@ -163,7 +168,10 @@ export class Pass {
   }
 }
 
-/** A file's null has no key. `set` writes it as a text, which is a value only for a string, or as a password. */
+/**
+ * Whether a stored value means null. A null in a file has no key, while `set` writes the text `null`. That text is an
+ * ordinary value if the setting or the key has the type string, or the key is a secret.
+ */
 function isWrittenNull({ layer, key, text, node }: StoredValue, defaultValue: unknown): boolean {
   if (text === undefined) return !node.isBlank;
   return (
@@ -183,8 +191,8 @@ function propertiesOf(defaults: unknown): Map<string, unknown> {
 }
 
 /**
- * A member that has no default is a string, unless the document is exact. `isExact` says in which layers that holds even
- * for a new object, which has no outline yet.
+ * Interprets a member that has no default: as JSON in an exact document, and otherwise as a string. `isExact` is true
+ * for the layers in which a new object, which has no outline yet, also counts as exact.
  */
 function undeclared(isExact: (layerIndex: number) => boolean): Interpreter<unknown> {
   const interpreter: Interpreter<unknown> = {

@@ -5,15 +5,11 @@ import type { StoredValue } from '../../config/engine/read.ts';
 import { parseJson } from '../../src/wire/json.ts';
 import { escapeInvisible } from '../../src/wire/text.ts';
 
-/** A key whose value is invalid for its setting, or that a required setting lacks. */
 export interface SettingProblem {
   readonly name: string;
   readonly key: string;
   readonly message: string;
-  /**
-   * True if this process has not seen a valid value, and uses the default. False if it keeps the last valid value,
-   * or uses that of an earlier layer.
-   */
+  /** False if the setting keeps its last valid value, or uses the value of an earlier layer. */
   readonly usesDefault?: boolean;
 }
 
@@ -74,8 +70,9 @@ function describeIssue({ message, path }: Issue): string {
 }
 
 /**
- * A null default takes the type that the document gives. A YAML name without a value is a null, an empty string, or a
- * section that overrides nothing, for which the value is undefined.
+ * Parses a stored value by the type of its default. With a null default, the document gives the type. A YAML name
+ * without a value has no `text`. It means '' for a string, and for an object it overrides nothing, so its value is
+ * undefined.
  */
 export function parseStored({ layer, key, text, node }: StoredValue, defaultValue: unknown): ParseResult {
   const kind = kindOf(defaultValue);

@@ -33,45 +33,35 @@ export type SettingChange<Values> = {
 }[keyof Values];
 
 export interface SettingsOptions<Values> extends CacheOptions {
-  /** Additional validators by setting name. Each receives the parsed value, and must be synchronous. */
+  /** Synchronous validators by setting name. Each receives the parsed value. */
   readonly validate?: { readonly [Name in keyof Values]?: Validator<Values[Name]> | undefined } | undefined;
-  /**
-   * The settings that need a valid stored value, such as a secret. `$ready` rejects if one has none. If its key is
-   * removed later, it keeps its last value, and that is reported like an invalid value.
-   */
+  /** The settings that need a valid stored value. If such a key is removed later, its setting keeps the last value. */
   readonly required?: readonly (keyof Values & string)[] | undefined;
   /** Called when a key has an invalid value. Default: emit a process warning. */
   readonly onInvalid?: ((problem: SettingProblem) => void) | undefined;
 }
 
-/**
- * An object with one property per setting, which holds the value of its key, or the default if the key does not exist.
- * The other members start with `$`.
- */
+/** An object with one property per setting. The other members start with `$`. */
 export type Settings<Values> = Readonly<Values> & {
   /**
-   * Resolves once the settings are loaded, from the cluster or from the `cacheFile`. Until then they have their defaults.
-   * Rejects with KEY_NOT_FOUND if a layer is missing or misspelt, a base is unclear, or a `required` setting has no valid
-   * value. The updates then continue until `$close`.
+   * Resolves once the settings are loaded, from the cluster or the `cacheFile`. Rejects with KEY_NOT_FOUND if a layer
+   * is missing or misspelt, its bases cannot be resolved, or a `required` setting has no valid value. The updates
+   * continue even then.
    */
   readonly $ready: Promise<void>;
-  /** Whether the watch is connected and caught up, like `isCurrent` of a cache. */
+  /** Like `isCurrent` of a cache. */
   readonly $isCurrent: boolean;
-  /** The revision and age of the settings while they are not current. Undefined before they are loaded. */
+  /** Like `stale` of a cache. */
   readonly $stale?: Staleness | undefined;
-  /** The error that ended the updates, or a denial while it lasts. */
+  /** Like `failure` of a cache. */
   readonly $failure?: Error | undefined;
-  /**
-   * The prefix that each value came from, by its path, such as `pageSize` or `db/host`. A value that has its default is
-   * not listed.
-   */
+  /** The prefix that each stored value came from, by path, such as `db/host`. */
   readonly $sources?: Readonly<Record<string, string>>;
   /**
-   * Calls the listener with all settings that a revision has changed. The initial load counts as a change too. Returns a
-   * function that removes the listener.
+   * Calls the listener for the initial load, and for each later change. Returns a function that removes the listener.
    */
   $onChange(listener: (changes: readonly SettingChange<Values>[]) => void): () => void;
-  /** The keys whose stored values are currently invalid or cannot be decrypted, and those that are required and missing. */
+  /** The keys that are invalid, cannot be decrypted, or are required and missing. */
   readonly $problems: readonly SettingProblem[];
   /** Stops the updates. The settings keep their values. */
   $close(): void;
@@ -129,7 +119,7 @@ export function settings<Values extends object>(
     },
   });
   const ready = view.followLayers().then(async () => {
-    // If any layer has a key, the view has judged the others.
+    // If any layer has a key, the view has already checked for missing layers.
     const isEmpty = view.layers.every(({ entries }) => entries.size === 0);
     if (isEmpty && !view.stale?.isFromFile) await rejectSlips?.(context, named.required);
   });
@@ -163,7 +153,7 @@ export function settings<Values extends object>(
     return new Map(names.map(name => [name, readers.get(name) as SettingReader]));
   }
 
-  /** The required layers that have just lost their last value, and with it that of one of these settings. */
+  /** The required layers that have just become empty, if that has changed one of the settings in `names`. */
   function findVanishedLayers(changes: readonly CacheChange[], names: readonly string[]): string[] {
     const removed = changes.filter(({ entry, before }) => entry === undefined && before?.lease === undefined);
     if (removed.length === 0) return [];
@@ -180,7 +170,9 @@ export function settings<Values extends object>(
     });
   }
 
-  /** A base may have come or gone, or a section was cut anew. Returns true in that case, which affects every setting. */
+  /**
+   * Returns true if a base was added or removed, or a section was recomputed. Every setting must then be read again.
+   */
   function updateLayers(): boolean {
     if (layers === view.layers) return false;
     const before = layers.map(({ prefix }) => prefix);
@@ -191,7 +183,9 @@ export function settings<Values extends object>(
     return true;
   }
 
-  /** These are not among the invalid keys of the cache file, since the view saves no revision that has them. */
+  /**
+   * These problems are not recorded in the cache file, since the view never saves a revision with an unreadable secret.
+   */
   const undecryptedProblems = () =>
     view.unreadableSecrets.flatMap(({ key, path, error }) =>
       Array.from((path === '' ? readers : readersAt([path])).values(), reader =>
@@ -206,7 +200,7 @@ export function settings<Values extends object>(
     const reading = readLayers(layers);
     const findings: Finding[] = [];
     const affected = new Map(hasNewLayers ? readers : readersOf([...changedKeys], layers));
-    // A key that has never existed is in no change.
+    // A required key that has never existed appears in no change, so check the missing settings every time.
     for (const [name, reader] of faultyReaders) if (reader.isMissing) affected.set(name, reader);
     for (const [name, reader] of affected) {
       const knownProblems = new Set(reader.problems.map(({ message }) => message));

@@ -34,8 +34,9 @@ export interface UnreadableSecret {
 }
 
 /**
- * The step between staging and publishing in a view with an identity. The values of layers belong together, as a host
- * and its password do, so one `unreadable` secret holds back the whole revision. Other views leave out only its key.
+ * Decrypts the staged entries of a view before they are published. In a view of layers, one unreadable secret holds
+ * back the whole revision, because a new host must not be published without its password. Other views skip only that
+ * key.
  */
 export class ViewDecryption {
   /** Whether the staged entries are being decrypted. The view must not advance meanwhile. */

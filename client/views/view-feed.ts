@@ -16,11 +16,10 @@ const UNREAD_REV = -1;
 
 export interface CacheChange {
   readonly key: string;
-  /** The new entry; undefined if the key was removed. */
+  /** Undefined if the key was removed. */
   readonly entry: Entry | undefined;
-  /** The previous entry; undefined if the key did not exist. */
+  /** Undefined if the key did not exist. */
   readonly before: Entry | undefined;
-  /** The revision of the cache after this change. */
   readonly rev: number;
 }
 
@@ -74,8 +73,8 @@ export class Feed {
   /** Why the feed may not read its target at present. It keeps trying. */
   denial: ClientError | undefined;
   /**
-   * Set by a staged change that `apply` may have made while it gave the layer around this feed its first base: the
-   * removal of a key without a lease, or a new outline. The view resets it.
+   * Set if a staged change removes an unleased key or changes an outline. `apply` does that when it gives the
+   * surrounding layer its first base, so the view looks for that layer again, and resets this flag.
    */
   mayHaveNewBase = false;
   readonly #context: ClientContext;

@@ -1,9 +1,9 @@
 /*
- * Decides when a view must not publish what the store has, because a fault is more likely than an intent: a required
- * layer is missing, or the cluster has been replaced by an empty one. Only keys without a lease count. The others come
- * and go with their owners, who also write them again in a new cluster.
+ * A hold keeps a view at its last values when the store's state is probably an accident: a required layer is missing,
+ * or the cluster has been replaced by an empty one. Leased keys do not count as content, since their owners write them
+ * again in a new cluster.
  *
- * An unclear base (`ViewLayers`) and an unreadable secret (`ViewDecryption`) are further reasons for the same hold.
+ * An unclear base (`ViewLayers`) and an unreadable secret (`ViewDecryption`) also cause a hold.
  */
 import { excerpt } from '../../src/wire/text.ts';
 import { type ClientError, localError } from '../errors.ts';
@@ -16,7 +16,9 @@ export interface HoldOptions {
   readonly subject: string;
   /** The layers of a reader that merges them. */
   readonly layers?: Layers | undefined;
-  /** Whether the reader works without any key. Once it has found all its layers empty, it requires none. */
+  /**
+   * Whether the reader works without any key. If it once finds all its layers empty, no layer is required from then on.
+   */
   readonly hasDefaults?: boolean;
 }
 
@@ -57,7 +59,7 @@ export class ViewHold {
     );
   }
 
-  /** Judges the next entries of the feeds, which must be from one revision. */
+  /** Why the staged entries must be held back, if at all. They must be from one revision. */
   findReason(feeds: readonly Feed[], isOtherCluster: boolean, layers?: ViewLayers): string | undefined {
     const isEmpty = feeds.every(feed => feed.nextUnleasedCount === 0);
     if (isEmpty && isOtherCluster && feeds.some(feed => feed.unleasedCount > 0))
@@ -67,7 +69,8 @@ export class ViewHold {
       this.#requiredLayers = [];
     if (isEmpty && this.#options.hasDefaults) return undefined;
     const missing = this.#describeMissingLayers(empty);
-    // A reader without defaults has its own rule for having no key at all. That test copies the entries, so it is last.
+    // If there is no key at all, a reader without defaults reports that itself. This check copies the entries, so it
+    // runs last.
     const hasNoKey = () => isEmpty && feeds.every(feed => [...feed.nextEntries.values()].length === 0);
     return missing === undefined || hasNoKey() ? layers?.findProblem() : missing;
   }

@@ -32,8 +32,9 @@ interface BaseSource {
 }
 
 /**
- * The layers of a view with their bases. The staged entries may name other bases than the published ones. The view then
- * follows both, and publishes the new stack together with those entries. For a section, it follows the whole layers.
+ * The layers of a view with their bases. A staged change may give a layer another base. The view then watches the old
+ * and the new bases, and switches to the new stack when it publishes that change. For a section, it watches the whole
+ * layers.
  */
 export class ViewLayers {
   readonly #named: Layers;
@@ -46,7 +47,7 @@ export class ViewLayers {
   #next: LayerStack;
   /** Memoises `published`. */
   #publishedLayers: readonly ViewLayer[] | undefined;
-  /** The base keys that `#next` depends on. Each revision checks them, so they are not looked up again. */
+  /** The base keys from which `#next` was built. It is rebuilt only if one of them changes. */
   #sources: readonly BaseSource[] = [];
   /** The `layerCount` of the finder that `#next` depends on. */
   #layerCount = 0;
@@ -81,7 +82,7 @@ export class ViewLayers {
     return new Map(prefixes.map(prefix => [idOfTarget({ prefix }), { prefix }]));
   }
 
-  /** The layers as some other entries name them, such as those of a cache file. */
+  /** Builds the layers from other entries than the published ones, such as those of a cache file. */
   findIn<Entries extends StoredEntries>(
     entriesOf: (target: { readonly prefix: string }) => Entries | undefined,
   ): ViewLayer<Entries | ReadonlyMap<string, Entry>>[] {
@@ -170,9 +171,9 @@ export class ViewLayers {
     return true;
   }
 
-  /** Why the staged entries, which must be from one revision, do not show what the reader should get. */
+  /** Why the bases in the staged entries cannot be resolved, if at all. The entries must be from one revision. */
   findProblem(): string | undefined {
-    // Without one base, the rest of the stack is unknown. So its other problems may not be real.
+    // An unread base comes first: the stack below it is unknown, so other problems may not be real.
     return this.#describeUnreadBase() ?? this.#describeVanishedKey() ?? this.#next.problems[0];
   }
 

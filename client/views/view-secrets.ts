@@ -1,7 +1,8 @@
 /*
- * Decrypts the secrets of a view. That is asynchronous and publishing is not, so it comes first. An overridden secret is
- * decrypted too, since its override takes its type, and a setting may fall back to its last valid value. But one that
- * cannot be decrypted is an error only once the reader uses it.
+ * Decrypts the secrets of a view. Decryption is asynchronous and publishing is not, so decryption comes first.
+ *
+ * An overridden secret is decrypted too, because its override inherits its type, and a setting may fall back to it. A
+ * secret that cannot be decrypted is an error only if the reader uses it.
  */
 
 import { directoriesOf } from '../../config/document/outline.ts';
@@ -12,7 +13,10 @@ import type { Entry } from '../results.ts';
 import type { Layers } from './layer-names.ts';
 import { pathIn, type WatchTarget } from './watch.ts';
 
-/** Returns the ciphertexts of these layers that a reader would use, of which only those in `keys` matter. It must not throw. */
+/**
+ * Returns the ciphertexts in these layers that a reader would use. It may omit those outside `keys`, and must not
+ * throw.
+ */
 export type SecretFinder = (layers: readonly Layer[], keys: readonly string[]) => Iterable<Secret>;
 
 export interface SecretUse {
@@ -44,7 +48,10 @@ interface Decrypted {
   readonly triedKeyCount?: number;
 }
 
-/** A section knows the members of an outer value under other keys, so all secrets of that value count as used. */
+/**
+ * The secrets that a reader uses. If a section comes from a JSON value above it, all secrets in that value count, since
+ * the section has its members under other keys.
+ */
 export function usedSecrets(
   findSecrets: SecretFinder,
   layers: readonly (Layer & Pick<StoredLayer, 'outerValue'>)[],
@@ -81,7 +88,8 @@ export class ViewSecrets {
     if (mayRead === undefined || mayRead(path)) return true;
     if (!('prefix' in target) || layers === undefined || layers.prefixes.includes(target.prefix))
       return false;
-    // The feed may have the whole layer of a section. A cache file is decrypted before that is known.
+    // The feed may be the whole layer around a named section. A cache file is decrypted before that layer is known, so
+    // try each possible section.
     return layers.prefixes
       .flatMap(prefix => ['', ...directoriesOf(prefix.slice(0, -1))].map(outer => prefix.slice(outer.length)))
       .some(section =>

@@ -29,22 +29,19 @@ const MAX_REREADS_AT_START = 20;
 
 export interface CacheOptions {
   /**
-   * A file in which to keep a copy of the keys. If the cluster is unavailable at the start, for the `timeout` of the
-   * client, that copy is used until the cluster is back. The file has mode 0600, and holds the values as the cluster
-   * does: in plain text, unless they are encrypted there.
+   * A file with a copy of the keys, which is used if the cluster is unavailable at the start. It has mode 0600, and
+   * holds values in plain text unless they are encrypted in the cluster.
    */
   readonly cacheFile?: string | undefined;
 }
 
 /** Describes values that may be out of date. */
 export interface Staleness {
-  /** The revision of the values. */
   readonly rev: number;
-  /** When a node last confirmed them. */
+  /** When a node last confirmed the values. */
   readonly confirmedAt: Date;
-  /** The milliseconds since then. */
   readonly ageMs: number;
-  /** Whether they are from the cache file, because this process has not reached the cluster yet. */
+  /** Whether the values are from the cache file. */
   readonly isFromFile: boolean;
 }
 
@@ -58,17 +55,20 @@ export interface ViewOptions extends CacheOptions, HoldOptions, SecretUse {
   /** Whether to fail, instead of waiting, if no node responds within the timeout of the client at the start. */
   readonly timesOut?: () => boolean;
   /**
-   * For a command that exits when its view ends: whether to end at a denial that only a restart can cure. Other views
-   * keep trying, since their end would restart nothing.
+   * Whether the view ends at a denial that only a restart can cure. A command sets this so that it exits, and its
+   * supervisor restarts it. Other views keep retrying, since ending them would not restart the process.
    */
   readonly endsForRestart?: boolean;
   /** Reports a hold, and the use and the problems of the cache file. Default: a process warning. */
   readonly onWarning?: (message: string) => void;
-  /** Default: that of the client. Without any, a view with `findSecrets` fails over them, and others keep ciphertext. */
+  /**
+   * Default: the client's identity. Without an identity, a secret is an error in a view with `findSecrets`, and stays
+   * ciphertext in other views.
+   */
   readonly identity?: Identity | undefined;
-  /** Who is told to give an identity. Default: the library. */
+  /** Whether the error for a missing identity is worded for the CLI or the library. Default: the library. */
   readonly audience?: Audience;
-  /** The reader's `invalidKeys` in other layers, for a cache file that does not record them. */
+  /** Computes the reader's `invalidKeys` for the layers of a cache file that does not record them. */
   readonly findInvalidKeys?: (layers: readonly ViewLayer[]) => string[];
 }
 
@@ -201,7 +201,10 @@ export class View implements SyncableView {
     return [...this.#rejectedFeeds].find(({ denial }) => denial !== undefined)?.denial;
   }
 
-  /** Whether the view keeps its entries, because those of the store are incomplete or unclear. It has said so. */
+  /**
+   * Whether the view keeps its old entries, because those in the store are incomplete or unclear. It has already
+   * reported why.
+   */
   get isHeld(): boolean {
     return this.#hold.isActive;
   }
@@ -224,7 +227,7 @@ export class View implements SyncableView {
     return this.#feedList.some(({ decryptedKeys }) => decryptedKeys.has(key));
   }
 
-  /** The secrets that keep a reader of layers from its next revision. */
+  /** The undecryptable secrets that hold back the next revision of a view of layers. */
   get unreadableSecrets(): readonly UnreadableSecret[] {
     return this.#decryption?.unreadable ?? [];
   }
@@ -402,11 +405,12 @@ export class View implements SyncableView {
   #outlastsDenial(feed: Feed, denial: ClientError): boolean {
     if (this.#options.endsForRestart && !isPassingDenial(denial)) return false;
     if (this.#layers?.isAddedBase(feed)) return denial.code === 'DENIED' || this.#confirmation !== undefined;
-    // Any other target that was never allowed would hold up the view for ever, even once its reader no longer wants it.
+    // A target that is denied from the start fails the view. Retrying would block it for ever, even once the reader no
+    // longer wants that target.
     return feed.isLoaded;
   }
 
-  /** A base that may not be read is a reason for the hold. The other feeds go on, since a later revision may drop it. */
+  /** A denied base causes a hold. The other feeds keep running, since a later revision may drop that base. */
   #withoutForbiddenBases(feeds: readonly Feed[]): readonly Feed[] {
     if (this.#rejectedFeeds.size === 0) return feeds;
     return feeds.filter(feed => !(feed.isForbidden && this.#layers?.isAddedBase(feed)));
@@ -455,7 +459,7 @@ export class View implements SyncableView {
     if (this.#decryption?.isRunning || this.#stopController.signal.aborted) return;
     const isUsable = isWhole && !this.isHeld;
     const hasChanges = isUsable && feeds.some(feed => feed.hasStagedChanges);
-    // Nor do they go on while the finder asks, since further removals could keep it asking for ever.
+    // The feeds also pause while the finder is reading, since a stream of removals could otherwise restart it for ever.
     const isFollowing = this.#options.isLive !== false && !this.#finder.isPending;
     for (const feed of feeds) if (isFollowing || feed.rev < this.#dueRev) feed.resume();
     if (feeds.some(feed => feed.isIdleBefore(this.#wantedRev))) this.#scheduleProgressRequests();

@@ -119,10 +119,11 @@ export async function* watch(
               isReopening = true;
             });
         }
-        // Requested progress is that of the connection's slowest watch, and says nothing about one that is further.
+        // A requested progress report is about the connection's slowest watch, and says nothing about a watch that is
+        // further ahead.
         if (push.isReply || (push.progress && push.rev >= streamRev)) isBehind = push.behind === true;
         if (!push.isReply) streamRev = Math.max(streamRev, push.rev);
-        // Before the update, which the reader would otherwise take for a confirmation of its values.
+        // Report this before the update, which the reader would otherwise take as proof that its values are current.
         if (isBehind) onCurrent?.(false);
         nextRev ??= push.rev + 1;
         if (!push.isReply && push.rev >= nextRev) {
@@ -143,8 +144,8 @@ export async function* watch(
 }
 
 /**
- * Passes on only the changes of the state, and none once the application ends the watch, which is no outage. An
- * exception of the listener must not end the watch.
+ * Calls the listener only when `isCurrent` changes, and not when the application itself ends the watch. An exception in
+ * the listener does not end the watch.
  */
 function reportChanges(
   listener: (isCurrent: boolean) => void,

@@ -17,7 +17,7 @@ import { parseProvenance } from './provenance.ts';
 import { driftOf, extraKeysOf } from './record.ts';
 import { withoutRedundantDrift } from './redundant-overrides.ts';
 
-/** A layer, and as much of its source as the record has. */
+/** A layer, with the manifest, file and commit that its record names. */
 export interface AppliedLayer {
   readonly prefix: string;
   /** The name of the manifest. */
@@ -44,7 +44,9 @@ export async function findAppliedLayers(client: Client, keys: readonly string[])
   );
 }
 
-/** Whether writes make a member differ from what was last applied, so that `apply` stops at it. */
+/**
+ * Whether these writes would cause drift: a difference from the last applied state, at which the next `apply` stops.
+ */
 export async function causesDrift(
   client: Client,
   { prefix, record }: AppliedLayer,
@@ -77,7 +79,10 @@ async function listKeys(client: Client, prefix: string): Promise<string[]> {
   return keys;
 }
 
-/** A node does not filter a list by permission, and a role usually covers only the records of one team. */
+/**
+ * The record prefixes that the user may read. A node rejects a partly permitted list, and a role usually covers only
+ * one team's records.
+ */
 async function readableRecordDirectories(client: Client): Promise<string[]> {
   const { access, all, read, write } = await contextOfClient(client).request('whoami', {});
   const readable = access && !all ? [...read, ...write] : [''];

@@ -7,7 +7,7 @@ import { diffStacks, type Stack, type StackDiff } from './stack-diff.ts';
 import type { Moment, StoredLayers } from './stored-layers.ts';
 
 interface DeclaredLayer extends Pick<WantedLayer, 'prefix' | 'bases'> {
-  /** Whether the manifest itself calls it partial. */
+  /** Whether the manifest sets `partial`. A layer with a base gets a partial policy in any case. */
   readonly isPartial: boolean;
 }
 
@@ -39,7 +39,7 @@ export async function compareEnvironments<Layer extends DeclaredLayer>(
     prefixes.length > 1 && written.some(({ layer }) => prefixes.includes(layer.prefix));
   const names = layers.map(({ prefix }) => prefix);
   const chainsAt = (moment: Moment) => stored.readChains(names, moment, prefix => impliedBaseOf(run, prefix));
-  // The store usually has the bases of the manifest. Then reading them now saves a round trip.
+  // The stored bases are usually those in the manifest, so prefetching those saves a round trip.
   const declared = layers.map(stackOf).filter(isAffected).flat();
   const [oldChains, nextChains] = await Promise.all([
     chainsAt('before'),
@@ -67,8 +67,8 @@ export async function compareEnvironments<Layer extends DeclaredLayer>(
 }
 
 /**
- * A policy that is partial although the manifest does not say so was applied with a base. If that base's key is missing, as
- * after a run of 0.15.0, the readers name the base themselves. Storing it gives them nothing new.
+ * The base of a layer that 0.15.0 applied. That release gave such a layer a partial policy but no base key, and its
+ * readers name the base themselves. So the diff must not show the base's values as newly inherited.
  */
 function impliedBaseOf({ layers, policies }: Run, prefix: string): string | undefined {
   const layer = layers.find(other => other.prefix === prefix);

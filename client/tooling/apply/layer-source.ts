@@ -1,7 +1,10 @@
 /*
- * Compares the source of a run with the provenance of a layer. A run may replace only what its checkout has seen.
+ * Stops an outdated checkout from undoing a newer `apply`. A layer's provenance records the manifest name, commit and
+ * files that were last applied. A run may replace them only if it has seen them, which means that its git history has
+ * them.
  *
- * Each file is classified once, as seen, unseen or unknown. The conflict and the next provenance both follow from that.
+ * Each file is classified once, as seen, unseen or unknown. The conflicts and the next provenance both follow from
+ * that.
  */
 import { isDeepStrictEqual } from 'node:util';
 import {
@@ -68,7 +71,7 @@ export class LayerSource {
   conflictsOf(changed: readonly FileRole[]): ProvenanceConflict[] {
     const { name = '', commit } = this.#recorded;
     const conflicts: ProvenanceConflict[] = this.isForeign ? [{ code: 'other-name', name }] : [];
-    // The other name may be that of this manifest in a later commit, so the history counts too.
+    // A later commit may have renamed this manifest, so check the history even for a foreign layer.
     const file = this.#findNotSeen(this.#withManifestIfMoved(changed));
     if (file !== undefined)
       conflicts.push({ code: 'not-seen', commit, hasSeenCommit: this.#hasSeenCommit, ...file });
@@ -80,7 +83,10 @@ export class LayerSource {
     return this.#mayBeOlder() && this.#findNotSeen(roles) !== undefined;
   }
 
-  /** `drifted` has the roles whose part of the layer was changed in the store. */
+  /**
+   * The provenance after a run that changes the layer. `drifted` has the files whose content was changed directly in
+   * the store.
+   */
   provenanceAfterChange(changed: readonly FileRole[], drifted: readonly FileRole[]): Provenance {
     const { name, checkout } = this.#run;
     const earlier = this.#keptCommit();
@@ -95,7 +101,10 @@ export class LayerSource {
     };
   }
 
-  /** For a layer that already equals its files. It `isOutdated` if it has got that content since the recorded commit. */
+  /**
+   * The provenance for a layer that already equals its files. `isOutdated` means that the layer has changed since the
+   * recorded commit.
+   */
   provenanceAfterMatch(drifted: readonly FileRole[], isOutdated: boolean): Provenance {
     const { name, checkout } = this.#run;
     return {
@@ -107,8 +116,8 @@ export class LayerSource {
   }
 
   /**
-   * The commit never moves back. It moves forward if the history lacks it, as after a squash merge, or if it does not
-   * stand for the layer as it is.
+   * Whether to record HEAD in place of the recorded commit. An older HEAD is never recorded. A newer HEAD is, if its
+   * history lacks the commit, as after a squash merge, or if the commit no longer describes the layer.
    */
   #advances(isOutdated: boolean): boolean {
     if (this.#relation !== 'contains') return this.#relation !== 'older';
@@ -124,7 +133,10 @@ export class LayerSource {
     return roles.map(role => this.#files[role]).find(({ knowledge }) => knowledge.is !== 'seen');
   }
 
-  /** Files without a history have no date, so only `ignoresHistory` says that they are the newer ones. */
+  /**
+   * Files outside git have no date. They may be older than a recorded commit that they have not seen, unless the user
+   * overrides that.
+   */
   #mayBeOlder(): boolean {
     const { checkout, ignoresHistory } = this.#run;
     if (checkout !== undefined) return this.#relation === 'older';
@@ -139,14 +151,17 @@ export class LayerSource {
     return commit && isOutside && ignoresHistory ? { ...commit, isOutside } : commit;
   }
 
-  /** For a file that equals the store. An old file must not be recorded as if it were new: everybody has seen it. */
+  /**
+   * The version to record for a file that equals the store. Recording an old version would let every outdated checkout
+   * pass, since all have seen it.
+   */
   #adoptedVersion(role: FileRole, drifted: readonly FileRole[]): FileVersion | undefined {
     const file = this.#files[role];
     const { current, applied } = file;
     if (drifted.includes(role)) return hasSeenVersion(file) ? versionOf(file) : versionAfterRollback(file);
     if (!isTracked(current)) return applied ?? (this.#mayBeOlder() ? undefined : versionOf(file));
     if (this.#relation === 'older') return applied;
-    // An edit that is not seen, but has the same effect, was committed with other comments or formatting.
+    // If the applied edit is unseen but has the same effect, it was committed with other comments or formatting.
     const isNewer = hasSeenVersion(file)
       ? hasNewRevert(file)
       : wasCommittedSince(current, this.#recorded.commit);
@@ -166,6 +181,6 @@ function knowledgeOf(commit: Commit | undefined, relation: CommitRelation | unde
   // The files were never in git.
   if (commit === undefined) return SEEN;
   if (relation === undefined) return commit.isOutside ? SEEN : OUTSIDE_GIT;
-  // No commit stands for a change from outside git.
+  // Files from outside git have changed the layer, and no checkout can have seen that change.
   return commit.isOutside && commit.isDirty ? UNSEEN : relation.knowledge;
 }

@@ -18,7 +18,10 @@ import type { ListedPolicy, PolicySettings } from '../../../src/wire/policy-ops.
 /** The settings that the files decide. The others, such as `pinned`, stay as an administrator has set them. */
 export const MANAGED_SETTINGS = ['schema', 'partial', 'keepVersions', 'encrypt', 'recipients'] as const;
 
-/** The base is compared, shown and recorded like a member. No member of a file is stored at this path. */
+/**
+ * The path under which a layer's base is compared, shown and recorded like a member. No file can have a member at this
+ * path.
+ */
 export const BASE_PATH = baseKeyOf('');
 
 export interface LayerState {
@@ -33,7 +36,7 @@ export interface LayerChanges {
   readonly isReordered: boolean;
 }
 
-/** One layer, with its base. */
+/** The members of one layer alone. The name of its base is the member at `BASE_PATH`. */
 export function flatMembersOf(prefix: string, texts: Texts, parseJson: JsonParser): FlatMembers {
   const members = new Map<string, FlatMember>();
   const base = parseBase(prefix, texts.get(baseKeyOf(prefix)));
@@ -41,7 +44,7 @@ export function flatMembersOf(prefix: string, texts: Texts, parseJson: JsonParse
   // The digests in stored records depend on this reader.
   for (const [path, member] of mergedMembersOf([{ prefix, texts }], parseJson, READERS.export))
     members.set(path, member);
-  // A key that the document hides is data too.
+  // Also list each key that the document hides, such as `db/pool` below a value at `db`.
   const visible = new Set([...members.values()].map(({ key }) => key));
   for (const [key, text] of texts) {
     if (visible.has(key) || isOutline(key, text)) continue;

@@ -1,4 +1,4 @@
-/* Compares layers with what their files want, and with the records of the last `apply`. It writes nothing. */
+/* Compares the stored layers with their files, and with the records of the last `apply`. It writes nothing. */
 
 import { baseKeyOf, formatBase, isBaseKey } from '../../../config/document/base.ts';
 import { hasOutlineName } from '../../../config/document/listing.ts';
@@ -37,7 +37,7 @@ export interface WantedLayer {
   /** The layers below it, lowest first. */
   readonly bases: readonly { readonly prefix: string }[];
   readonly policy: ListedPolicy;
-  /** The patterns of its secrets, which `policy` has only if it has recipients. */
+  /** The patterns of its secrets. `policy` has them too, but only if the layer has recipients. */
   readonly encrypt?: readonly string[];
   /** Set if the manifest chooses among the documents of its file. */
   readonly profiles?: readonly string[] | undefined;
@@ -63,9 +63,9 @@ export interface LayerPlan<Layer extends WantedLayer = WantedLayer> extends Revi
   readonly conflicts?: readonly ProvenanceConflict[];
   /** Undefined if the layer, its policy and their digests all stay as they are. */
   readonly recordWrite?: Write | undefined;
-  /** Without a `recordWrite`, these need no condition but their own guards. */
+  /** If there is no `recordWrite`, these writes need only their own guards, and not `noOtherRun`. */
   readonly provenanceWrites: readonly Write[];
-  /** Set if the run only moves the record forward. A user who may not write it goes on without that. */
+  /** Set if the run changes only the record. The write is then skipped for a user who lacks the permission. */
   readonly isOptional?: boolean;
   /** Holds until another run locks or records this layer. */
   readonly noOtherRun: Plan['conditions'][number];
@@ -105,7 +105,8 @@ export async function planLayers<Layer extends WantedLayer>(
     const loading = loadPolicies(context);
     const loaded = await Promise.all(layers.map(({ prefix }) => loadTarget(context, prefix, loading)));
     const targets = await withOverriddenKeys(client, layers, loaded);
-    // A run replaces its locks by records in one revision. So in this order, any run since `rev` shows in one of them.
+    // Another run removes its locks and writes its records in one revision. Reading the locks first therefore cannot
+    // miss a run since `rev`.
     const locks = await readAll(lockKeyOf);
     const [records, provenances] = await Promise.all([readAll(recordKeyOf), readAll(provenanceKeyOf)]);
     if (
@@ -131,7 +132,9 @@ export async function planLayers<Layer extends WantedLayer>(
   }
 }
 
-/** Gives each target what its stored bases have around the keys that the run adds, since those may override a secret. */
+/**
+ * Adds to each target the keys of its bases near the paths that the run adds, because a new key may override a secret.
+ */
 function withOverriddenKeys(
   client: Client,
   layers: readonly WantedLayer[],
@@ -165,7 +168,10 @@ function withOverriddenKeys(
   );
 }
 
-/** A manifest may list another one's layer, to build on it. Its runs go on while that layer only lacks its base. */
+/**
+ * A manifest may list a layer that another manifest owns, to use it as a base. If the only change to that layer would
+ * be to add its base key, the run leaves that to the owner, instead of stopping.
+ */
 function leavesBaseToOwner(
   { conflicts = [], writes, changes }: LayerPlan,
   { takesOver }: RunSource,
@@ -221,7 +227,7 @@ function planLayer<Layer extends WantedLayer>(
   const members = after === before ? stored.members : flatMembersOf(prefix, after, parseJson);
   const wanted = { members, settings: flatSettingsOf(policy) };
 
-  // A removal also takes the settings that no file can have.
+  // Pruning also removes the policy settings that a manifest cannot set, such as `pinned`.
   const settings = removal ? flatSettingsOf(storedPolicy, POLICY_SETTINGS) : stored.settings;
   const changes = changesBetween({ ...stored, settings }, wanted);
   const roles = {
@@ -236,7 +242,7 @@ function planLayer<Layer extends WantedLayer>(
     texts: { before, after },
     storedSettings: stored.settings,
     changes,
-    // `remove --prefix` takes the base's key with it, and nobody means that as a change of the base.
+    // A missing base key is not drift, since `remove --prefix` deletes it as a side effect.
     drift: { ...drift, members: drift.members.filter(({ path }) => hasBaseKey || path !== BASE_PATH) },
     extraKeys: extraKeysOf(record, drift),
     appliedRev: record.mod,
@@ -261,15 +267,16 @@ function wantedValuesOf({ prefix, bases, values }: WantedLayer, hasBaseKey: bool
   const wanted = new Map([...values].map(([key, value]) => [key, { value }]));
   // Readers take a layer without any key for a missing one.
   if (wanted.size === 0) wanted.set(outlineKeyOf(prefix), { value: EMPTY_OUTLINE });
-  // A running reader takes a base's key that vanishes for an accident, so a base that is dropped leaves `{}`.
+  // A running reader treats a vanished base key as an accident. So when a base is dropped, its key stays, with the
+  // value `{}`.
   if (bases.length > 0 || hasBaseKey)
     wanted.set(baseKeyOf(prefix), { value: formatBase(prefix, bases.at(-1)?.prefix) });
   return wanted;
 }
 
 /**
- * The roles of the files that a change comes from. It is the manifest that names a base, adds or removes a schema, and
- * chooses the documents of a file.
+ * The files that a change comes from. A new base, an added or removed schema, and the choice of profiles all come from
+ * the manifest.
  */
 function changedRolesOf(
   { profiles }: WantedLayer,
@@ -311,11 +318,12 @@ function planRecord(
       conflicts: isFirstRun ? [] : source.conflictsOf(changed),
       ...rewrite(source.provenanceAfterChange(changed, drifted)),
     };
-  // New digests would let the next run of the owner, or of a newer checkout, undo a change that was made in the store.
+  // This run's files match a change that was made in the store. Recording it would let the owner, or a newer checkout,
+  // undo that change without a stop.
   if (source.isForeign || source.isBehindIn(drifted)) return KEEP_RECORD;
   if (!isRecorded(record, wanted))
     return { ...rewrite(source.provenanceAfterMatch(drifted, true)), isOptional: true };
-  // raftline 0.9.0 wrote a record without its provenance.
+  // A provenance that is older than its record is outdated. raftline 0.9.0 wrote records without updating it.
   const next = source.provenanceAfterMatch([], provenance.mod < record.mod);
   const writes = provenanceWritesOf(provenance, next, record.version);
   return {

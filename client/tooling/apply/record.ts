@@ -1,8 +1,10 @@
 /*
- * What `apply` last wrote to a layer. Where the store and the file differ, this record says which of them has changed.
+ * The record of what `apply` last wrote to a layer. Where the store and the file differ, it shows which of them has
+ * changed.
  *
- * It is a key outside the layer. Inside, readers would see it, and a `rollback`, `promote` or `remove` of the layer would
- * change the record together with the data. It holds only digests of what the files hold, where a secret is ciphertext.
+ * The record is a key outside the layer. Inside the layer, readers would see it, and a `rollback`, `promote` or
+ * `remove` would change it together with the data. It holds only digests, and the digest of a secret is that of its
+ * ciphertext.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -23,7 +25,10 @@ import { type ByRole, FILE_ROLES, type FileRole } from './run-source.ts';
 type Digests = readonly (readonly [path: string, value: string])[];
 
 interface LayerRecord {
-  /** The version of the record's own key. It differs if another command has written that, as `rollback /` does. */
+  /**
+   * The version that the record's key had when `apply` wrote it. A mismatch shows that another command, such as
+   * `rollback /`, has written the key.
+   */
   readonly version: number;
   readonly members: Digests;
   readonly settings: Digests;
@@ -71,7 +76,7 @@ export function driftOf(entry: Entry, stored: LayerState, wanted: LayerState): L
   };
 }
 
-/** The stored keys in `drift` whose absence would be no drift: the last run did not write them, or this one removes them. */
+/** The drifted keys that the last run did not write, or that this run removes. They may be redundant overrides. */
 export function extraKeysOf(entry: Entry, drift: LayerChanges): Set<string> {
   const record = drift.members.length === 0 ? undefined : parseRecord(entry);
   if (record === undefined) return new Set();

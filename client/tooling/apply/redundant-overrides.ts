@@ -1,6 +1,7 @@
 /*
- * Somebody overrides an inherited value during an incident, and later sets it back. The key is still there, but readers
- * get what they would get without it. A run that removes or replaces that key undoes nothing.
+ * Suppose that somebody overrides an inherited value during an incident, and later sets it back. The key is still
+ * there, but readers would get the same value without it. Such an override does not count as drift, since removing it
+ * undoes nothing.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { JsonParser } from '../../../config/document/tree.ts';

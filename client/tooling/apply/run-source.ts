@@ -1,6 +1,9 @@
 /* What `apply` needs to know about the files of a run and their repositories. The CLI gets it from git. */
 
-/** The files that make up a layer: its own has the members, and the other two have its policy. */
+/**
+ * The files that define a layer. The layer's own file has its members, and the manifest and the schema make up its
+ * policy.
+ */
 export const FILE_ROLES = ['layer', 'manifest', 'schema'] as const;
 export type FileRole = (typeof FILE_ROLES)[number];
 export type ByRole<Value> = { readonly [Role in FileRole]?: Value | undefined };
@@ -9,7 +12,7 @@ export interface Commit {
   readonly id: string;
   /** The committer date, in ISO 8601. */
   readonly time: string;
-  /** The files had uncommitted changes, so their own commit is a later one. */
+  /** The applied files had uncommitted changes on top of this commit. */
   readonly isDirty?: true;
   /** Files outside git have taken the layer over since this commit. With `isDirty`, they have also changed it. */
   readonly isOutside?: true;
@@ -76,7 +79,7 @@ export interface GitHistory {
   lookUp(commit: string): HistoryAnswer;
   /** Identifies the newest entry in the reflog of this working tree. Undefined if there is none, or git fails. */
   reflogId(): string | undefined;
-  /** Whether this working tree has had that version of the file, and has gone on from there. */
+  /** Whether this working tree once had that version of the file, and its present version builds on it. */
   lookUpOwn(file: TrackedFile, version: OwnVersion): HistoryAnswer;
   /** Oldest first. With a `gap`, some or all of the changes are missing. */
   logOf(path: string): { readonly changes: readonly FileChange[]; readonly gap: HistoryGap | undefined };
@@ -93,10 +96,10 @@ export interface OwnVersion {
   readonly reflogId?: string | undefined;
 }
 
-/** Only a complete history can show that something is unseen. */
+/** `unseen` needs a complete history. An incomplete history gives a `HistoryGap` instead. */
 export type HistoryAnswer = { readonly is: 'seen' | 'unseen' } | HistoryGap;
 
-/** Why the history of a repository cannot show that it lacks something. */
+/** Why the history of a repository is incomplete. */
 export interface HistoryGap {
   readonly is: 'unknown';
   readonly cause: 'shallow' | 'partial' | 'unreadable';

@@ -1,7 +1,10 @@
 /*
- * Compares what stacks of layers give their readers before and after a run. Many stacks share their bases, so this merges
- * as little as it can: nothing for a value that is one layer's alone, and otherwise excerpts of the paths at which the top
- * layer of a stack has data. At all other paths, a stack has the changes of its base.
+ * Compares the merged values of stacks of layers before and after a run. Many stacks share their bases, so this merges
+ * as little as it can:
+ *
+ * - A changed value at a path that no other layer uses needs no merge.
+ * - At a path where the top layer of a stack has no data, the stack has the same changes as its base.
+ * - Only the remaining paths are merged, from excerpts of the layers.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -64,7 +67,7 @@ export function diffStacks<Compared extends Stack>(
     );
 
   function diff({ before, after }: Stack): StackDiff {
-    // Another base may change any member.
+    // If the stack gains or loses a base, any member may change.
     if (!isDeepStrictEqual(before.map(prefixOf), after.map(prefixOf))) {
       const mergeWhole = (layers: readonly LayerTexts[]): FlatMembers => mergedMembersOf(layers, parseJson);
       return { changes: diffMembers(mergeWhole(before), mergeWhole(after)), merge: mergeWhole };
@@ -81,7 +84,8 @@ export function diffStacks<Compared extends Stack>(
       const excerpts = new Excerpts(
         [...sharedPaths, ...ofBase.map(pathOf)].filter(path => ofTop.includes(path)),
       );
-      // An object without an outline is missing from an excerpt that has none of its members, so it may seem to be new.
+      // An excerpt may omit all members of an object that has no outline. The object would then wrongly seem added or
+      // removed.
       const isCertain = (change: MemberChange): boolean =>
         (change.before !== undefined && change.after !== undefined) || excerpts.includesWhole(change.path);
       const merged = excerpts.isEmpty ? [] : diffMembers(merge(before, excerpts), merge(after, excerpts));

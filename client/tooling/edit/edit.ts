@@ -43,7 +43,10 @@ export async function loadValue(
   return { entry: { ...entry, key }, text: plain ?? value ?? '' };
 }
 
-/** The keys with a lease, the bases, and the paths that a document has no name for, are left alone. */
+/**
+ * The edit leaves alone leased keys, base keys, and the paths for which `hasName` is false, since the document cannot
+ * show them.
+ */
 export async function loadDocument(
   client: object,
   prefix: string,
@@ -85,7 +88,10 @@ export async function loadDocument(
   };
 }
 
-/** The entries that an editor shows. Their outlines also list the types that the layer inherits, so that a save keeps those. */
+/**
+ * Adds the types that a layer inherits to the outlines that an editor shows, so that saving the document keeps those
+ * types.
+ */
 export async function withTypesOfBases(
   client: object,
   prefix: string,

@@ -1,6 +1,6 @@
 /*
- * An editor hides only the secrets of a JSON object that has ciphertext, so that its other members need not be retyped.
- * A list is one member: its items may move, and a mask would then stand for the secret of another item.
+ * If a JSON object contains ciphertext, an editor masks only its secret members, so that the user need not retype the
+ * others. A list is masked as a whole: its items may move, and a mask would then stand for the secret of another item.
  */
 
 import { replaceParts, type ValuePart } from '../../../config/document/encrypted.ts';
@@ -26,7 +26,9 @@ export function maskMembers(
   );
 }
 
-/** A file shows a JSON object without a type as a string. This turns those with these texts into objects again. */
+/**
+ * An export shows an untyped JSON object as a string. This parses each string that is in `texts` back into an object.
+ */
 export function withObjects(tree: ConfigMap, texts: ReadonlySet<string>, parseJson: JsonParser): ConfigMap {
   if (texts.size === 0) return tree;
   const convert = (node: ConfigNode): ConfigNode => {
@@ -36,7 +38,10 @@ export function withObjects(tree: ConfigMap, texts: ReadonlySet<string>, parseJs
   return new Map([...tree].map(([name, node]) => [name, convert(node)]));
 }
 
-/** Gives each masked member of an edited value its stored text. A mask without one stays, and the review refuses it. */
+/**
+ * Replaces each mask in an edited value by the stored member. A mask without a stored member stays, and the review
+ * refuses it.
+ */
 export function unmaskMembers(key: string, edited: string, stored: string | null | undefined): string {
   if (!edited.includes(KEPT_VALUE) || !mayHoldCiphertext(stored)) return edited;
   const originals = membersOf(key, stored);

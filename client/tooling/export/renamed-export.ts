@@ -1,6 +1,7 @@
 /*
- * An export under another prefix. Ciphertext does not name its recipients, so an import cannot tell whether the readers of
- * the new place can decrypt it. Only here are both places known. What the user may not read is not checked.
+ * An export that renames its keys to another prefix. Ciphertext does not name its recipients, so the import could not
+ * tell whether readers at the new prefix can decrypt it. Only the export knows both prefixes, so it compares their
+ * recipients. Keys that the user may not read are not checked.
  */
 
 import { baseKeyOf, copyBaseKey, layerOfBaseKey } from '../../../config/document/base.ts';
@@ -26,7 +27,7 @@ export type TextReader = (keys: readonly string[]) => Promise<ReadonlyMap<string
 export interface Renaming {
   /** Undefined for a key that is not exported. */
   newKeyOf(key: string): string | undefined;
-  /** Those of both places. */
+  /** The policies of the old and the new prefix. */
   readonly policies: readonly PlanPolicy[];
   readonly readTexts: TextReader;
 }
@@ -91,7 +92,9 @@ function crossingsOf({ key, value, lease }: Exported, { newKeyOf, policies }: Re
   });
 }
 
-/** A place without recipients may keep a copy, as long as that replaces no other secret. */
+/**
+ * Rejects a crossing unless the new key already has that ciphertext, or has neither recipients nor a secret to lose.
+ */
 async function checkCrossings(
   crossings: readonly Crossing[],
   { policies, readTexts }: Renaming,

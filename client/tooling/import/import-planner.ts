@@ -57,13 +57,16 @@ import { type ImportCounts, ImportWriter } from './import-writer.ts';
 import { baseKeysAmong, findChainsBrokenBy, type ImportedKeys } from './layers.ts';
 import type { SourceSummary } from './source-summary.ts';
 
-/** Beyond this total, the secrets that --prune finds are bulk data, and their values are not held. */
+/** Limits the memory for the values of the secrets that --prune finds. Secrets beyond this total are not pruned. */
 const MAX_PRUNED_SECRET_CHARS = 4 * 1_048_576;
 
 /** Bounds what an import reads of the keys that its file does not name. */
 const NEIGHBOURS_PER_PAGE = 1_000;
 
-/** A warning names only a few keys, and bulk data could have a finding for each. Only new codes exceed this. */
+/**
+ * Bulk data could have a finding for each key. Beyond this limit, a finding is kept only if it is the first with its
+ * code.
+ */
 const MAX_FINDINGS = 10_000;
 
 export interface ImportedKey {
@@ -76,7 +79,7 @@ export interface ImportRequest extends Pick<ImportGoal, 'isExport' | 'parseJson'
   readonly prefix: string | undefined;
   /** Can be called repeatedly. */
   keys(): AsyncIterable<ImportedKey>;
-  /** Of `keys`. Without it, the planner reads them again. */
+  /** A summary of `keys`. Without it, the planner reads the keys again. */
   readonly summary?: SourceSummary | undefined;
   /** Undefined for an export or a directory, whose outlines are keys like any other. */
   readonly file?: ConfigurationFile | undefined;
@@ -105,9 +108,9 @@ export interface ParsedAgainst {
 
 /** The keys that --prune removes. */
 interface Pruned {
-  /** Those that `plan` must see: outlines, and secrets, which the source may keep or rename. */
+  /** The keys that go through `plan`: outlines, and secrets, which the source may keep or rename. */
   readonly planned: Map<string, Version>;
-  /** The secrets whose values did not fit in `planned`. They stay. */
+  /** The secrets that are not pruned, because their values exceed `MAX_PRUNED_SECRET_CHARS`. */
   readonly kept: string[];
   readonly others: ReviewedWrite[];
   /** How many keys without a lease the prefix has. */
@@ -193,7 +196,10 @@ export class ImportPlanner {
     return plan;
   }
 
-  /** The base keys of the layers around a prefix, and of the applied ones below it, or those of them in `directories`. */
+  /**
+   * The base keys of the layers that contain a prefix, and of the applied layers below it. `directories` narrows the
+   * latter.
+   */
   #readBaseKeysNear(prefix: string, directories?: ReadonlySet<string>): Promise<Entry[]> {
     const applied = policiesNear(this.#basis.policies, prefix).flatMap(policy =>
       mayBeApplied(policy) && directories?.has(policy.prefix) !== false ? policy.prefix : [],
@@ -215,7 +221,10 @@ export class ImportPlanner {
     };
   }
 
-  /** A file is merged with the outlines of its own objects even if not all members around it can be read. */
+  /**
+   * If the user may read only some stored members, this still reads the outlines of a file's own objects, so that they
+   * are merged.
+   */
   async #readMembers(
     base: string,
     segments: readonly string[],
@@ -248,7 +257,7 @@ export class ImportPlanner {
     for (const entry of [...around, ...members.entries]) entries.set(entry.key, entry);
     const rev = Math.min(members.rev, this.#basis.parsedAgainst?.rev ?? members.rev);
     const tail = this.#findTail(base, entries, keys);
-    // An outline or a shorter list depends on the members beside those that are written.
+    // A merged outline or a shortened list depends on members that are not written, so those need a guard too.
     const isMerged = tail.size > 0 || [...values].some(([key, { value }]) => isOutline(key, value));
     const wholePrefix = pruned && [{ ...rangeOfPrefix(base), count: pruned.storedCount }];
     const ranges = wholePrefix ?? (isMerged ? rangesOfMembers(base, segments) : []);
@@ -260,7 +269,7 @@ export class ImportPlanner {
     return this.#assemble(planned, pruned, [planned], () => resultsOf(planned, keys));
   }
 
-  /** One page has all keys of most prefixes, so that no other spelling of a new key has to be looked up. */
+  /** Most prefixes fit in one page. Other spellings of a new key then need no reads of their own. */
   #readFirstPage(base: string): Promise<ReplyTo<'range'> | undefined> {
     return this.#context
       .request('range', { ...rangeOfPrefix(base), limit: NEIGHBOURS_PER_PAGE })
@@ -298,7 +307,7 @@ export class ImportPlanner {
     );
   }
 
-  /** Only the removals are planned at once. */
+  /** Plans the removals now. The values are planned batch by batch, while they are written. */
   async #planBulkData(base: string): Promise<ImportPlan> {
     // A refusal must come before the first batch is written.
     const { isExport, summary } = this.#request;
@@ -318,7 +327,10 @@ export class ImportPlanner {
     return this.#assemble(planned, pruned, this.#planBatches(), () => this.#bulkResults());
   }
 
-  /** Skips the batches without a wanted key. The others stay whole, since a rule may compare their keys. */
+  /**
+   * Skips the batches without a wanted key. Any other batch is planned whole, since a rule may compare its keys with
+   * each other.
+   */
   async *#planBatches(isWanted = (_: ImportedKey) => true): AsyncGenerator<ReviewedPlan> {
     for await (const batch of batchesOf(this.#request.keys(), ({ key, value }) => [
       { op: 'set', key, value },
@@ -427,7 +439,7 @@ export class ImportPlanner {
       const secrets = [...secretsOf(this.#basis.policies, key, value)];
       if (secrets.length > 0) secretChars += comparedCharsOf(key, value);
       const isPlannedSecret = secrets.length > 0 && secretChars <= MAX_PRUNED_SECRET_CHARS;
-      // The file may have renamed a key that a pattern narrowly misses.
+      // A key that nearly matches a pattern may be a secret that the file has renamed, so `plan` must see it too.
       const isNearMiss = nearMissesOf(this.#basis.policies, key).length > 0;
       if (isPlannedSecret || isNearMiss || comparedKeys.has(key) || isOutline(key, value))
         planned.set(key, entry);

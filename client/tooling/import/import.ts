@@ -30,7 +30,10 @@ import type { ImportWriter } from './import-writer.ts';
 
 /** How often an import is planned while other clients keep changing what it was merged with. */
 const MAX_ATTEMPTS = 50;
-/** If a change to the prefix leads to the same writes this often, it comes from an application and not from an import. */
+/**
+ * If this many conflicts in a row leave the planned writes unchanged, they come from a busy application, and not from
+ * another import. The next attempt then drops its range conditions.
+ */
 const MAX_EQUAL_ATTEMPTS = 3;
 
 /** One import, over all its attempts. */
@@ -50,7 +53,7 @@ export class Importer {
     this.#identity = identityFrom(this.#context, options);
   }
 
-  /** They are read once for each attempt. */
+  /** The policies are read once for each attempt. */
   policies(): Promise<Policy[]> {
     this.#policies ??= loadPolicies(this.#context);
     return this.#policies;
@@ -118,7 +121,8 @@ export class Importer {
     } catch (error) {
       if (!mayRetry || !hasCode(error, 'CONFLICT') || counts.imported + counts.removed > 0) throw error;
     }
-    // The delay does not grow, since a conflict means that another client has finished, and an application never stops.
+    // The delay does not grow. After a conflict, another import has just finished, and waiting longer for a busy
+    // application would not help.
     await backOff(this.#context, 1);
     return false;
   }

@@ -1,4 +1,4 @@
-/* What an import must know of the layers that it writes to, and of the bases that an export brings along. */
+/* Checks the base keys in an export before it is imported. */
 
 import { isBaseKey, layerOfBaseKey, parseBase } from '../../../config/document/base.ts';
 import type { Texts } from '../../../config/engine/environment.ts';
@@ -30,7 +30,7 @@ export async function findChainsBrokenBy(
   const unseen = new Set(
     [...baseKeys].flatMap(([key, text]) => parseBase(layerOfBaseKey(key) ?? '', text) ?? []),
   );
-  // One key shows that a base will exist.
+  // One imported key of a base is enough to show that the base will exist.
   const writes = new Map(baseKeys);
   for await (const { key, value } of unseen.size === 0 ? [] : keys()) {
     for (const base of unseen) if (key.startsWith(base) && unseen.delete(base)) writes.set(key, value);

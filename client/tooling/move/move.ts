@@ -38,7 +38,10 @@ const MAX_ATTEMPTS = 100;
 /** A large batch may keep conflicting with an application's writes, so it is split after this many attempts. */
 const MAX_ATTEMPTS_IF_LARGE = 3;
 
-/** Stands for a value of the destination that is not needed yet. To the rules, the key has a value, but no secret to lose. */
+/**
+ * A placeholder for a destination value that has not been read yet. The review treats it as an existing value that is
+ * not a secret.
+ */
 const UNREAD: Version = { value: 'unread', plain: '' };
 
 export interface MovedBatch {
@@ -58,7 +61,7 @@ export class KeyMover {
    * Only outlines have their values.
    */
   readonly #destination = new Map<string, Version>();
-  /** Those of them that lie below a moved key, by its new name. */
+  /** The destination keys that lie below a moved key, by the new name of that key. */
   readonly #below = new Map<string, string[]>();
   /** The values and outlines around the old and the new name. */
   #surroundings = new Map<string, Entry>();
@@ -131,7 +134,7 @@ export class KeyMover {
     );
     this.#policies = withRestoredBases(policies, new Set(baseKeys));
     const outer = around.flat();
-    // A member whose name has a slash may arrive in an outline below the new name.
+    // If a moved member's name has a slash, the move may write an outline that has not been read yet.
     const arrivals = this.#writesOf([], byKey(outer)).flatMap(({ key, before }) => (before ? [] : key));
     this.#surroundings = byKey([...outer, ...(await readEntries(context, arrivals))]);
     this.#outerWrites = this.#writesOf([], this.#surroundings);
@@ -167,7 +170,7 @@ export class KeyMover {
       const asWrite = ({ key, value }: Entry): TxnOp[] => [{ op: 'set', key, value: value ?? '' }];
       for await (const replaced of batchesOf(unread, asWrite, MAX_WRITES_PER_REVISION)) {
         const keys = replaced.map(({ key }) => key);
-        // A moved outline has the type of the new value.
+        // The moved outlines are included, since they have the types of the new values.
         const outlines = new Set(keys.flatMap(directoriesOf).map(outlineKeyOf));
         const moved = [...outlines, ...keys].flatMap(key => originals.get(key) ?? []);
         findings.push(
@@ -209,7 +212,7 @@ export class KeyMover {
     };
   }
 
-  /** Only `review` has read what the rules need, and it has refused any slip before the first batch. */
+  /** Skips the policies and confirms every finding, because `review` has already checked the whole move. */
   #writesOf(batch: readonly Entry[], entries: Target['entries']): readonly ReviewedWrite[] {
     return review({ base: this.#to, entries, policies: [] }, this.#goalOf(batch), confirmedBy(true)).writes;
   }
@@ -234,7 +237,7 @@ export class KeyMover {
     return isSelected(endsWithName(this.#from) ? { key: this.#from, recursive: true } : this.#from, key);
   }
 
-  /** The writes depend only on the outlines that moved ones are merged into. */
+  /** Of the destination, the writes need only the outlines into which moved outlines are merged. */
   #writesFor(batch: readonly Entry[]): readonly ReviewedWrite[] {
     return this.#writesOf(batch, this.#destinationAt(batch.map(({ key }) => this.#newKeyOf(key))));
   }

@@ -10,7 +10,10 @@ import { hasCode } from '../../errors.ts';
 import { readSurroundings } from '../../keys/surroundings.ts';
 import type { Entry } from '../../results.ts';
 
-/** Rejects if a rule forbids the change. Whoever removes a list with null means that, unlike one who empties it. */
+/**
+ * Rejects if a rule forbids the change. Null removes a list on purpose, and is not reviewed. An empty list may be an
+ * accident.
+ */
 export async function reviewPatterns(
   client: Client,
   prefix: string,
@@ -37,7 +40,7 @@ async function* entriesOf(client: Client, prefix: string): AsyncGenerator<Entry>
   try {
     yield* client.list(prefix, { values: true });
   } catch (error) {
-    // The change itself names the permission that it needs.
+    // A denial is left to the policy change itself, whose error names the missing permission.
     if (!hasCode(error, 'DENIED')) throw error;
   }
 }

@@ -81,7 +81,9 @@ export async function findLayer(
   return (await readLayerAround(name, readPast))?.layer;
 }
 
-/** That layer over its bases, lowest first, as far as the user may read their base keys. Empty if there is no such layer. */
+/**
+ * The chain of the layer around `name`, lowest first, as far as the user may read the base keys. Empty outside a layer.
+ */
 export async function findChain(client: Client, name: string): Promise<string[]> {
   const layer = await findLayer(client, name);
   return layer === undefined ? [] : (await readChains([layer], baseKeysIn(contextOfClient(client)))).flat();
@@ -155,7 +157,7 @@ export async function findInheritedValue(
   key: string,
   { rev, ...options }: ReadOptions & { readonly rev?: number | undefined },
 ): Promise<FlatMember | undefined> {
-  // These reads take the mode of the caller, which may have to work without a leader.
+  // These reads keep the caller's `read` option, since a stale read must work without a leader.
   const getBaseKey = async (layer: string) => {
     const entry = await client.get(baseKeyOf(layer), options).catch(ignoreUnreadable);
     return typeof entry?.value === 'string' ? { key: baseKeyOf(layer), value: entry.value } : [];
@@ -179,8 +181,8 @@ export async function findInheritedValue(
 }
 
 /**
- * The patterns that the layers with these prefixes get from the other layers of their chains. `near` has the policies of
- * those prefixes. Outside a layer, this takes no round trip of its own.
+ * The secret patterns that these prefixes get from the other layers of their chains. `near` has the policies of the
+ * prefixes. Outside a layer, this adds no round trip.
  */
 export async function readSharedPatterns(
   client: Client,

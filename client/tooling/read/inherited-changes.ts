@@ -1,6 +1,6 @@
 /*
- * The changes in the bases of a layer that its applications have seen. A change of a value that the layer overrode at that
- * time is left out. To tell that, the changes are undone one revision after the other, beginning with the newest.
+ * Finds the changes in a layer's bases that reached its applications. A change is left out if the layer overrode that
+ * value at the time. To reconstruct each past state, the changes are undone one revision at a time, newest first.
  */
 
 import { baseKeyOf, chainOf, isBaseKey, parseBase } from '../../../config/document/base.ts';
@@ -19,7 +19,7 @@ import type { ChangesReply, HistoryEvent } from '../../results.ts';
 import { explainingUnreadBase } from './environment.ts';
 
 export interface InheritedChanges {
-  /** Oldest first. They include each change of a base key that the selection itself lacks. */
+  /** Oldest first. A change of a base key is included unless the selection already covers that key. */
   readonly events: readonly HistoryEvent[];
   /** The first page of each present or former base, by its prefix. It says where the history of that base begins. */
   readonly bases: ReadonlyMap<string, ChangesReply>;
@@ -110,7 +110,7 @@ function pathIn(chain: readonly string[], key: string): string | undefined {
   return layer === undefined ? undefined : key.slice(layer.length);
 }
 
-/** Those of these keys from which applications get a value. Only the keys around their paths are merged. */
+/** The keys whose values win the merge. Only the keys around the paths of `keys` are merged. */
 function findWinners(
   chain: readonly string[],
   keys: readonly string[],

@@ -29,9 +29,9 @@ export function comparedCharsOf(key: string, value: string | null | undefined): 
 }
 
 /**
- * The outline of a prefix, and those of its keys that the user may read and whose paths begin with one of these
- * segments. A segment such as `hosts[` stands for all items of that list. Undefined if they are too many, or the node has
- * no ranges. Keys with a lease are left out, unless `needsLeased` holds.
+ * Reads the outline of a prefix, and the permitted keys whose paths begin with one of these segments. A segment such as
+ * `hosts[` stands for all items of that list. Keys with a lease are left out, unless `needsLeased` is true for them.
+ * Undefined if there are too many keys, or the node does not support `range`.
  */
 export async function readMembers(
   context: ClientContext,

@@ -1,4 +1,7 @@
-/* The environments that a change of stored keys affects. A node sees one layer at a time, so their review is the client's. */
+/*
+ * The environments that a change of stored keys affects. A node validates each layer alone, so the client must review
+ * the merged result.
+ */
 
 import { layerOfBaseKey } from '../../../config/document/base.ts';
 import { directoriesOf, isOutline } from '../../../config/document/outline.ts';
@@ -39,8 +42,8 @@ export class AffectedEnvironments {
   }
 
   /**
-   * Starts to read the layers beside these, which are usually those of the same application. That saves the round trip
-   * after `find`. A read that fails here fails again for whoever needs it.
+   * Prefetches the sibling layers, which usually belong to the same application. That saves the round trip after
+   * `find`. Errors are ignored here. The promises are cached, so a later caller gets the error.
    */
   prefetchAround(layers: readonly string[], policies: readonly ListedPolicy[]): void {
     const parent = directoriesOf(layers.map(layer => layer.slice(0, -1)).reduce(commonPrefixOf)).at(-1) ?? '';
@@ -57,7 +60,10 @@ export class AffectedEnvironments {
     this.#layers = new Map(layers.map(layer => [layer, policies.find(({ prefix }) => prefix === layer)]));
   }
 
-  /** Those environments with their schemas, as far as the user may read them. */
+  /**
+   * The environments that `find` has found, before and after these writes. Those that the user may not read are left
+   * out.
+   */
   async after(writes: Writes, removes?: (key: string) => boolean): Promise<ChangedEnvironment[]> {
     const { read } = this.snapshot;
     const environments = await readChangedEnvironments(

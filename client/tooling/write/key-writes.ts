@@ -34,7 +34,7 @@ export interface KeyReview {
   readonly plain?: string;
 }
 
-/** By the result of the conditions of a `txn`. A `set` has only the first. */
+/** The findings of each branch of a `txn`. A `set` has only `succeeded`. */
 export interface BranchFindings {
   readonly succeeded: readonly Finding[];
   readonly failed: readonly Finding[];
@@ -183,7 +183,10 @@ function removedPrefixOf({ op, key, to, prefix }: Fields): string[] {
   return [typeof to === 'string' ? commonPrefixOf(start, to) : start];
 }
 
-/** The operations that may take effect together. Each branch of a nested `txn` goes with all that is certain around it. */
+/**
+ * The lists of operations to review: one for each branch of a nested `txn`, together with the operations that always
+ * run.
+ */
 function outcomesOf(steps: unknown): Fields[][] {
   const choices = objectsIn(steps).map(step =>
     step.op !== 'txn' ? [[step]] : [...outcomesOf(step.then), ...(step.if ? outcomesOf(step.else) : [])],
