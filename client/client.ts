@@ -172,8 +172,11 @@ type StoreMethods = {
 /**
  * A client of one cluster. It connects on the first request.
  *
- * Requests are pipelined, so await one before you send the next if their order matters. A failed request rejects with a
- * `ClientError`.
+ * Requests are pipelined, so await one before you send the next if their order matters. The client retries transient
+ * failures until the timeout, when that is safe. A failed request rejects with a `ClientError`.
+ *
+ * Several calls can share one options object. A call ignores the options of other calls, unless that would change its
+ * result, as with `rev` in `get`. It then rejects with BAD_REQUEST.
  */
 export class Client implements StoreMethods {
   readonly #root: RootContext;
@@ -266,7 +269,10 @@ export class Client implements StoreMethods {
     }
   }
 
-  /** Atomically increments the number in a key. A missing key counts as 0. */
+  /**
+   * Atomically increments the number in a key. `by` is 1 by default, and a missing key counts as 0. Unlike
+   * transactions, concurrent calls never conflict.
+   */
   async add(key: string, by = 1, options: AddOptions = {}): Promise<AddReply> {
     const { if: conditions, prev, ttl, window, message, ...rest } = options;
     const fields = { key, by, if: conditions, prev, ttl, window, message } satisfies WithEvery<AddOptions>;
@@ -322,7 +328,10 @@ export class Client implements StoreMethods {
     for await (const page of listPages(source, prefix, options)) yield* page.filter(isShown);
   }
 
-  /** Runs `then` if all conditions hold, and otherwise `else`, atomically. */
+  /**
+   * Runs several operations atomically: `then` if all conditions hold, and otherwise `else`. In the reply, `succeeded`
+   * says which branch ran.
+   */
   txn<const TxnRequest extends Txn>(
     transaction: TxnRequest,
     options?: WriteOptions,
@@ -431,9 +440,13 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Plans to restore a prefix or a key to its state at a revision or time. Rejects with COMPACTED if a needed version
-   * is gone, and with TOO_LARGE if the change does not fit in one revision. Rejects with BAD_REQUEST if a base has
-   * changed too, so that applications would not get their earlier values. `only:PREFIX` skips that check.
+   * Plans to restore a prefix or a key as it was at a revision or time, and to remove the keys created since. It
+   * rejects with:
+   *
+   * - COMPACTED if a version that it needs is no longer retained.
+   * - TOO_LARGE if the change does not fit in one revision.
+   * - BAD_REQUEST if a base has changed too, so that applications would not get their earlier values. Write
+   *   `only:PREFIX` to roll the prefix back anyway.
    *
    *     const plan = await client.planRollback('/production/', 41);
    *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });
@@ -444,7 +457,7 @@ export class Client implements StoreMethods {
 
   /**
    * Plans to copy one prefix to another. If `from` is a layer with a base, `to` must have the same base. Without
-   * `prune`, `to` may also be that base. `only:PREFIX` skips this check.
+   * `prune`, `to` may also be that base. Write `from` as `only:PREFIX` to skip this check.
    *
    *     const plan = await client.planPromote('/staging/', '/production/', { exclude: ['db/*'] });
    *     if ((await plan.diffId()) === approvedId) await plan.apply();
@@ -534,7 +547,9 @@ export class Client implements StoreMethods {
 
   /**
    * Returns an object whose properties track the keys under a prefix. `defaults` defines the properties and their
-   * types. Several prefixes are layers, and later layers override earlier ones. A layer must have a key, unless it is
+   * types. If a value is invalid, its setting keeps the last valid value, or the default.
+   *
+   * Several prefixes are layers, and later layers override earlier ones. Each layer must have a key, unless it is
    * written `optional:PREFIX`. A layer is merged over its bases, unless it is written `only:PREFIX`.
    *
    *     const settings = client.settings('/app/', { pageSize: 20, banner: null as Banner | null });
@@ -551,7 +566,7 @@ export class Client implements StoreMethods {
 
   /**
    * Resolves once this client's `settings`, `cached` and `services` show every write that was committed before the
-   * call. Rejects with TIMEOUT, or with the `failure` that ends one of them.
+   * call. Rejects with TIMEOUT if they do not catch up in time, and with the `failure` of one that fails meanwhile.
    */
   async sync(options: CallOptions = {}): Promise<void> {
     checkOptions('sync', options);
@@ -636,10 +651,11 @@ export class Client implements StoreMethods {
 
   /**
    * Runs `work` once across all instances that pass the same name and id. Resolves with true if this instance ran it,
-   * and with false if another did.
+   * and with false if another did. If `work` throws, the promise rejects, and a waiting instance tries again.
    *
-   * If `close` or the option `signal` interrupts a `work` that has read its own `signal`, the run is not done, and the
-   * promise rejects. The first ten such stops do not count as attempts.
+   * Suppose that you stop a running `work` with `close` or the option `signal`. If `work` has read its `signal`
+   * argument, it may have stopped early, so the run is not done, and the promise rejects. The first ten such stops do
+   * not count as attempts.
    */
   async once(
     name: string,

@@ -20,12 +20,13 @@ interface ErrorContext {
 }
 
 /**
- * Why a request failed. `address` is the node that replied, or was tried last. `line` is the node's reply, and is
- * undefined for the client's own errors:
+ * Why a request failed. If `definite` is false, a write may have been applied, so read before you retry it. `address`
+ * is the node that replied, or was tried last. `line` is the node's reply. It is undefined for the client's own errors,
+ * such as:
  *
  * - NODE_UNREACHABLE: nothing was sent.
  * - TIMEOUT: the deadline has passed. If a `signal` ended the request, `name` is `AbortError`, and `cause` is the
- *   reason.
+ *   signal's reason.
  * - LEADER_LOST: the connection ended after a write was sent.
  * - SHUTTING_DOWN: the client was closed.
  */

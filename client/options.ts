@@ -24,19 +24,25 @@ export interface TlsOptions {
 type NoTls = false & { readonly [Name in keyof TlsOptions]?: never };
 
 export interface ClientOptions {
-  /** Default: the user in an address, as in `raftline://app@host:7001`, or `RAFTLINE_USER`. '' means no login. */
+  /**
+   * The user to log in as. Default: the user in an address, as in `raftline://app@host:7001`, or `RAFTLINE_USER`. The
+   * empty string means no login.
+   */
   readonly user?: string | undefined;
   /** Default: `RAFTLINE_PASSWORD`, or the first line of `RAFTLINE_PASSWORD_FILE`, which is reread for each login. */
   readonly password?: string | undefined;
   /**
-   * For addresses such as `raftlines://host:7001`. Default: the files `RAFTLINE_TLS_CA`, `RAFTLINE_TLS_CERT` and
-   * `RAFTLINE_TLS_KEY`, which are reread for each connection. False disables TLS despite these variables.
+   * TLS credentials, for addresses such as `raftlines://host:7001`. Default: the files named by `RAFTLINE_TLS_CA`,
+   * `RAFTLINE_TLS_CERT` and `RAFTLINE_TLS_KEY`, which are reread for each connection. False disables TLS despite these
+   * variables.
    */
   readonly tls?: TlsOptions | NoTls | undefined;
   /**
-   * Milliseconds for each request, including retries. Pauses of this process do not count. Default: 5,000, and 60,000
-   * for `set-user`. If you set it, `watch`, `watchCluster`, `register`, `elect` and the `ready` of a cache or service
-   * list also reject if no node responds at their start. Otherwise they keep retrying.
+   * The timeout of each request in milliseconds, including retries. Pauses of this process do not count. Default:
+   * 5,000, and 60,000 for `set-user`.
+   *
+   * If you set this option, `watch`, `watchCluster`, `register`, `elect` and the `ready` of a cache or service list
+   * also reject if no node responds when they start. `settings`, `lead` and `once` keep retrying regardless.
    */
   readonly timeout?: number | undefined;
   /** Resolves a host name to IP addresses, which are tried in turn. Default: the system's resolver. */
@@ -52,8 +58,8 @@ export interface ClientOptions {
    * A session makes writes exactly-once, and adds one round trip to the first write. Without a session, a write whose
    * reply was lost fails with `definite: false`. Default: true.
    *
-   * An idle session expires after `ttl` seconds (default: 3,600). A cluster holds at most 100,000 sessions, and further
-   * clients get none. So give short-lived clients a short `ttl`.
+   * An idle session expires after `ttl` seconds (default: 3,600). Once a cluster has 100,000 sessions, further clients
+   * write without one, so give short-lived clients a short `ttl`.
    */
   readonly session?: boolean | { readonly ttl: number | undefined } | undefined;
   /**
@@ -104,7 +110,7 @@ export interface GrantOptions extends CallOptions {
 export interface AddOptions extends ChangeOptions {
   /** Include the previous entry in the reply, as `prev`. */
   readonly prev?: boolean | undefined;
-  /** If this call creates the key, the key expires after this many seconds. */
+  /** If this call creates the key, the key expires after this many seconds, regardless of later increments. */
   readonly ttl?: number | undefined;
   /** Like `ttl`, but an existing key without a lease also starts to expire. */
   readonly window?: number | undefined;
@@ -115,7 +121,7 @@ export interface ListOptions extends ReadOptions {
   readonly depth?: number | undefined;
   /** Yield entries instead of keys. */
   readonly values?: boolean | undefined;
-  /** Keys per page, at most 10,000. It does not limit the result. */
+  /** Keys per page, at most 10,000. It does not limit the result. Default: 1,000. */
   readonly limit?: number | undefined;
 }
 
@@ -278,7 +284,8 @@ export interface LockOptions extends KeepOptions {
 export interface OnceOptions extends KeepOptions {
   /**
    * Seconds for which the run is recorded, or `Infinity`. Required if the id has no year or Unix time. By default, a
-   * finished run is recorded until it is a day old and its job has 10,000 newer runs, and failed attempts for a day.
+   * finished run is recorded until it is a day old and its job has 10,000 newer runs. The attempts of an unfinished run
+   * are forgotten a day after the last one.
    */
   readonly keep?: number | undefined;
   /** After this many failed attempts across all instances, `once` rejects with CONFLICT. Default: 3. */

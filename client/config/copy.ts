@@ -25,7 +25,7 @@ export interface PlanOptions extends SelectionOptions {
    * identity, except in a rollback with unchanged recipients.
    */
   readonly includeEncrypted?: boolean | undefined;
-  /** Default: the client's `identity`. */
+  /** The age identity with which to compare and copy encrypted values. Default: the client's `identity`. */
   readonly identity?: string | undefined;
 }
 

@@ -30,7 +30,7 @@ export interface HeldEntry {
    * `withLock`.
    */
   readonly lost: AbortSignal;
-  /** According to this process's clock. */
+  /** Whether this client is still the holder, according to this process's clock. */
   readonly isHeld: boolean;
   /** Supports `await using`. Never rejects. */
   [Symbol.asyncDispose](): Promise<void>;
@@ -39,8 +39,8 @@ export interface HeldEntry {
 export interface Lock extends HeldEntry {
   readonly name: string;
   /**
-   * Rejects like `revoke` of a lease. For a lost lock it resolves at once, and the client frees the lock in the
-   * background, no sooner than a tenth of the TTL after the loss.
+   * Releases the lock, and rejects like `revoke` of a lease. For a lost lock it resolves at once, and the client frees
+   * the lock in the background, no sooner than a tenth of the TTL after the loss.
    */
   release(): Promise<void>;
 }

@@ -41,7 +41,7 @@ const registrationsByClient = new WeakMap<AbortSignal, Map<string, readonly Regi
 
 /**
  * A service instance that this client keeps registered, through outages, denials and restores. If another process
- * registers the same id, this registration waits until the other one ends.
+ * registers the same id, that process takes over, and this client registers again when it is gone.
  */
 export class Registration {
   readonly service: string;
@@ -153,7 +153,7 @@ export class Registration {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Rejects like `revoke` of a lease. */
+  /** Deregisters the instance. Rejects like `revoke` of a lease. */
   withdraw(): Promise<void> {
     this.#listeners.clear();
     this.#stop();

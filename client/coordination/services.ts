@@ -35,22 +35,22 @@ export class Services {
     });
   }
 
-  /** Like `ready` of a cache. */
+  /** Resolves when the list is loaded. Rejects like `Cached.ready`. */
   get ready(): Promise<void> {
     return this.#cache.ready;
   }
 
-  /** Like `ended` of a cache. */
+  /** Resolves when the updates have ended, through `close` or a `failure`. */
   get ended(): Promise<void> {
     return this.#cache.ended;
   }
 
-  /** Like `isCurrent` of a cache. */
+  /** Whether the watch is connected and caught up. */
   get isCurrent(): boolean {
     return this.#cache.isCurrent;
   }
 
-  /** Like `rev` of a cache. */
+  /** The latest revision that the list contains. */
   get rev(): number {
     return this.#cache.rev;
   }
@@ -67,7 +67,7 @@ export class Services {
     return this.#cache.onChange(() => listener(this.list()));
   }
 
-  /** Like `failure` of a cache. */
+  /** The error that ended the updates, or a current rejection of the login or permission. */
   get failure(): Error | undefined {
     return this.#cache.failure;
   }

@@ -11,9 +11,12 @@ import type { CallOptions } from '../options.ts';
 import { revisionAt } from './history.ts';
 
 /**
- * A prefix, or one `key`, which with `recursive` includes the keys below `key/`. The string `/app` covers `/app` and
- * `/app/db`, but not `/application`. If it is compared with a prefix such as `/b/`, it means `/app/`, and is rejected
- * if `/app` is itself a key.
+ * The keys of a diff or a plan:
+ *
+ * - `'/app/'` selects all keys with that prefix.
+ * - `{ key: '/app' }` selects one key, and with `recursive` also the keys under `/app/`.
+ * - `'/app'` selects `/app` and `/app/db`, but not `/application`. If you compare it with a prefix such as `/b/`, it
+ *   means `/app/`, and is rejected if `/app` is itself a key.
  */
 export type KeySelection = string | { readonly key: string; readonly recursive?: boolean | undefined };
 

@@ -14,7 +14,8 @@ import { type KeySelection, rangeOfPrefix, rangesOf, resolveScopes, type Scope }
 
 export interface SelectionOptions extends CallOptions {
   /**
-   * If true, `/app` also selects `/app.port` and `/apps`. By default, such a key causes a warning, which false omits.
+   * If true, `/app` also selects `/app.port` and `/apps`. By default, such keys are left out with a warning. False
+   * leaves them out silently.
    */
   readonly plainPrefix?: boolean | undefined;
 }

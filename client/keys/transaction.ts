@@ -31,9 +31,11 @@ const ADD_OPTIONS = ['ttl', 'window', ...SHARED_OPTIONS];
 export interface Transaction {
   /** Reads a key; null if it does not exist. Sees this transaction's own writes. */
   get(key: string): Promise<string | null>;
+  /** Writes a key at commit. */
   set(key: string, value: string, options?: { readonly lease?: number | undefined }): void;
-  /** Concurrent increments cause a retry only if the transaction has also read the key. */
+  /** Increments a key at commit. Concurrent increments cause a retry only if the transaction has also read the key. */
   add(key: string, by?: number, options?: Pick<AddOptions, 'ttl' | 'window'>): void;
+  /** Removes a key or a prefix at commit. */
   remove(target: string | { readonly prefix: string }): void;
 }
 

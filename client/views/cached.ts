@@ -112,7 +112,8 @@ export class Cached {
   }
 
   /**
-   * Calls the listener for the initial load, and for each later revision. Returns a function that removes the listener.
+   * Calls the listener for the initial load, and for each revision that changes a key. Returns a function that removes
+   * the listener.
    */
   onChange(listener: (changes: readonly CacheChange[]) => void): () => void {
     this.#listeners.add(listener);

@@ -49,11 +49,11 @@ export type Settings<Values> = Readonly<Values> & {
    * continue even then.
    */
   readonly $ready: Promise<void>;
-  /** Like `isCurrent` of a cache. */
+  /** Whether the watch is connected and caught up. */
   readonly $isCurrent: boolean;
-  /** Like `stale` of a cache. */
+  /** The revision and age of the loaded settings, while they are not current. */
   readonly $stale?: Staleness | undefined;
-  /** Like `failure` of a cache. */
+  /** The error that ended the updates, or a current rejection of the login or permission. */
   readonly $failure?: Error | undefined;
   /** The prefix that each stored value came from, by path, such as `db/host`. */
   readonly $sources?: Readonly<Record<string, string>>;

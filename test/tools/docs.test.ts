@@ -27,6 +27,19 @@ describe('the reference generator', () => {
     expect(page.join('\n')).not.to.match(/#private|constructor\(|ClientContext/);
   });
 
+  it('the client API reference shows the fields of a protocol type, and leaves their meaning to the protocol', () => {
+    const start = page.indexOf('### Ranges');
+    const [link, declarations] = page.slice(start + 1, start + 3);
+    expect(link).to.equal('[Specification](protocol.md#ranges)');
+    expect(declarations).to.include('minMod?: number;').and.not.include('//');
+  });
+
+  it('the client API reference omits a sentence that its introduction covers, and keeps the rest of the comment', () => {
+    const text = page.join('\n');
+    expect(text).to.include('// Calls the listener with the whole list after each change.\n');
+    expect(text).not.to.include('Returns a function');
+  });
+
   it('the client API reference lists only helper types that a declaration uses', () => {
     const text = page.join('\n');
     const helpers = text.slice(text.indexOf('## Helper types')).match(/(?<=^\| `)\w+/gm) ?? [];
