@@ -4,6 +4,7 @@
  *
  * `npm run docs` generates docs/reference/limits.md from request-limits.ts and this file. A `// ##` comment starts a
  * section, and the first sentence of a doc comment describes the value. Further sentences are for maintainers.
+ * The page leaves out a value that is tagged as internal, because no user has to plan for it.
  */
 
 // biome-ignore lint/performance/noBarrelFile: production has one module for all limits
@@ -43,13 +44,13 @@ export const LARGE_LIMITS = {
   value: 2_097_216,
   /** Levels of arrays and objects. Each of 129 transactions takes two, and the innermost operation three. */
   nesting: 261,
-  /** Bytes of a log entry. JSON can escape the 1.5 MiB of an etcd transaction to six times that size. */
+  /** Bytes of a log entry. JSON can escape the 1.5 MiB of an etcd transaction to six times that size. @internal */
   entry: 10_485_760,
 } as const;
 
 /** How far into an oversized line its `"large": true` may appear. */
 export const LARGE_MARKER_BYTES = 256;
-/** Levels of a protobuf message. It allows for `LARGE_LIMITS.nesting` and the envelope. */
+/** Levels of a protobuf message. It allows for `LARGE_LIMITS.nesting` and the envelope. @internal */
 export const MAX_MESSAGE_DEPTH = 300;
 
 // ## The cluster
@@ -77,7 +78,7 @@ export const MAX_SCHEMA_TEXT_BYTES = 786_432;
 export const MAX_PATTERN_LENGTH = 8_192;
 /** Segments of a property name with slashes in a schema. */
 export const MAX_NAME_SEGMENTS = 32;
-/** Permission changes that the audit log retains, and separately failed logins. Neither kind can evict the other. */
+/** Permission changes in the audit log, and also failed logins. Neither kind can evict the other. */
 export const MAX_ACCESS_RECORDS = 1_000;
 /** Client sessions. */
 export const MAX_SESSIONS = 100_000;
@@ -91,6 +92,7 @@ export const MAX_CHARACTERS_PER_SESSION = 8_388_608;
  * Characters of large results in all sessions, above which those of the least recently used sessions are evicted.
  * Results share their strings with the store, so the memory limit does not bound them, but a snapshot serialises each
  * one in full.
+ * @internal
  */
 export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 
@@ -99,15 +101,15 @@ export const MAX_EVICTABLE_CHARACTERS = 2 ** 29;
 
 /** Client connections of a node, on all its ports together. */
 export const MAX_CLIENT_CONNECTIONS = 16_384;
-/** Pending requests on a connection or a stream, at which the node stops reading from it. */
+/** Pending requests of a connection or stream before the node stops reading. */
 export const MAX_PENDING_REQUESTS = 1_024;
-/** The total size of a line connection's pending requests, at which the node stops reading from it. */
+/** The size of a JSON lines connection's pending requests before the node stops reading. */
 export const MAX_PENDING_BYTES = 2_097_152;
 /** How long a client may take to send the rest of a request. */
 export const PARTIAL_REQUEST_TIMEOUT_MS = 30_000;
-/** Output that a client has not read, at which the node applies backpressure to its connection or call. */
+/** Output that a client has not read, at which the node applies backpressure to its connection or call. @internal */
 export const MAX_UNREAD_BYTES = 1_048_576;
-/** How much of its pending output a client must read so as not to count as stalled. */
+/** How much of its pending output a client must read so as not to count as stalled. @internal */
 export const MIN_PROGRESS_BYTES = 65_536;
 /** Time without reading after which a client may be disconnected to free memory for other clients. */
 export const CLIENT_STALLED_AFTER_MS = 3_000;
@@ -124,7 +126,7 @@ export const MAX_GRPC_CALLS_PER_CONNECTION = 256;
  * connection can queue.
  */
 export const MAX_QUEUED_READS = 2_048;
-/** Time from the start of a shutdown within which a node releases its clients. */
+/** How long a shutdown may take to release all clients. */
 export const CLIENT_RELEASE_TIMEOUT_MS = 5_000;
 /** How long a shutdown waits for the pending requests of clients. */
 export const SHUTDOWN_TIMEOUT_MS = 3_000;
@@ -144,7 +146,7 @@ export const MAX_PROVEN_WATCH_KEYS = 10_000;
  * clients.
  */
 export const MAX_NOTIFICATION_CHARACTERS = 67_108_864;
-/** How long an HTTP request with `wait` waits for a change, unless it has a `timeout`. */
+/** The default `timeout` of an HTTP request with `wait`. */
 export const DEFAULT_HTTP_WAIT_MS = 60_000;
 /** The maximum `timeout` of an HTTP request with `wait`. */
 export const MAX_HTTP_WAIT_MS = 600_000;
@@ -164,7 +166,7 @@ export const MAX_LARGE_RESULT_CHARACTERS = 150_994_944;
 export const MIN_ETCD_TTL_SECONDS = 2;
 /** How long a node with `--etcd` retains its history in memory. Kubernetes compacts etcd at this interval. */
 export const ETCD_HISTORY_TIME_MS = 300_000;
-/** Time without a leader, or of being behind, after which streams that require a leader are ended. */
+/** How long a node can be leaderless or `behind` before it ends streams that require a leader. */
 export const ETCD_NO_LEADER_TIMEOUT_MS = 3_000;
 
 // ## Health and warnings
@@ -180,47 +182,50 @@ export const FULL_MEMORY_RATIO = 0.65;
  */
 export const NODE_STALLED_AFTER_MS = 5_000;
 /**
- * A node with watchers is behind if no linearizable read that started within this time, or within six election
- * timeouts if that is longer, has succeeded.
+ * Time without a linearizable read after which a node with watchers is `behind`, or six election timeouts if that is
+ * longer. It counts from the start of the last read that succeeded.
  */
 export const NODE_BEHIND_AFTER_MS = 3_000;
-/** Time without a leader after which a node logs a warning. A normal election is shorter. */
+/** Time without a leader after which a node logs a warning. A normal election is shorter. @internal */
 export const NO_LEADER_WARNING_MS = 5_000;
-/** Silence of a member after which the leader logs a warning. A restart is shorter. */
+/** Silence of a member after which the leader logs a warning. A restart is shorter. @internal */
 export const SILENT_MEMBER_WARNING_MS = 5_000;
-/** How often nodes compare the hashes of their states. */
+/** How often nodes compare the hashes of their states. @internal */
 export const HASH_CHECK_INTERVAL_MS = 1_000;
 /** How long before a certificate expires `status` warns. */
 export const CERTIFICATE_WARNING_DAYS = 14;
-/** How often a node checks its certificate and secret files for changes. */
+/** How often a node checks its certificate and secret files for changes. @internal */
 export const CREDENTIAL_POLL_INTERVAL_MS = 1_000;
-/** Failed logins of one user from one address after which a node logs a warning. */
+/** Failed logins of one user from one address after which a node logs a warning. @internal */
 export const FAILED_LOGINS_BEFORE_WARNING = 20;
 
 // ## Between nodes
 
-/** The timeout for connecting to another node, including the handshake. */
+/** The timeout for connecting to another node, including the handshake. @internal */
 export const PEER_CONNECT_TIMEOUT_MS = 2_000;
 /**
  * How long sent messages may go unacknowledged before the connection is replaced. A healthy peer that is receiving
  * messages sends a receipt at least every second.
+ * @internal
  */
 export const PEER_RECEIPT_TIMEOUT_MS = 4_000;
-/** Time without a chunk after which a follower discards an incomplete snapshot. */
+/** Time without a chunk after which a follower discards an incomplete snapshot. @internal */
 export const SNAPSHOT_TIMEOUT_MS = 60_000;
 /**
  * How long an empty node with `--nodes` waits for members to contact it before it bootstraps. A member redials a closed
  * port within 225 ms, and then needs the handshake.
+ * @internal
  */
 export const BOOTSTRAP_DELAY_MS = 400;
 
 // ## Numbers
 
-/** The longest delay of a timer. `setTimeout` would fire immediately after a longer one. */
+/** The longest delay of a timer. `setTimeout` would fire immediately after a longer one. @internal */
 export const MAX_TIMER_MS = 2_147_483_647;
 /**
  * The unit in which a restore or recovery raises revisions, lease ids and session ids. As a power of ten it leaves the last
  * twelve digits of the history unchanged, and 2^53 allows 9,000 such steps.
+ * @internal
  */
 export const NEW_CLUSTER_OFFSET = 1_000_000_000_000;
 

@@ -33,12 +33,20 @@ function* rowsOf(section: string): Generator<string[]> {
     if (typeof value !== 'number') continue;
     if (comment === undefined)
       throw new Error(`${name} needs a doc comment, which describes it in the reference`);
+    if (comment.includes('@internal')) continue;
     const [firstSentence = ''] = comment
       .replace(/\n *\*/g, '')
       .trim()
       .split(/\.(?: |$)/);
     yield [firstSentence, formatValue(name, value)];
   }
+}
+
+/** The heading, introduction and table of a section, or nothing if all its values are internal. */
+function blocksOf(section: string): string[] {
+  const rows = [...rowsOf(section)];
+  if (rows.length === 0) return [];
+  return [...section.slice(0, section.indexOf('\n\n')).split('\n// '), table(['what', 'value'], rows)];
 }
 
 export function limitsPage(): string[] {
@@ -48,10 +56,7 @@ export function limitsPage(): string[] {
   const sections = source.split(/^\/\/ (?=## )/m).slice(1);
   return [
     '# Limits and timings',
-    'These are the main fixed limits of a node, from [src/wire/limits.ts](../../src/wire/limits.ts) and [request-limits.ts](../../src/wire/request-limits.ts). [Server flags](server-flags.md) has those that you can change, such as the election timeout, the snapshot thresholds and the length of the history. [Quotas](../guides/security.md#quotas-and-rate-limits) limit single users. [Memory](../design/memory.md), [leases](../design/cluster-lifecycle.md#leases), [schemas](schemas.md#limits), [HTTP/2](../design/http2.md), [`apply`](apply.md#concurrent-and-interrupted-runs) and the [client](../guides/client-library.md#connections-and-failover) have further limits on their own pages.',
-    ...sections.flatMap(section => [
-      ...section.slice(0, section.indexOf('\n\n')).split('\n// '),
-      table(['what', 'value'], [...rowsOf(section)]),
-    ]),
+    'These limits of a node are fixed, and [limits.ts](../../src/wire/limits.ts) also has its internal timings. [Server flags](server-flags.md) and [quotas](../guides/security.md#quotas-and-rate-limits) set the limits that you can change. [Memory](../design/memory.md), [leases](../design/cluster-lifecycle.md#leases), [schemas](schemas.md#limits), [HTTP/2](../design/http2.md), [`apply`](apply.md#concurrent-and-interrupted-runs) and the [client](../guides/client-library.md#connections-and-failover) have further limits on their own pages.',
+    ...sections.flatMap(blocksOf),
   ];
 }

@@ -9,7 +9,7 @@ export function metricsPage(): string[] {
   metrics.close();
   return [
     '# Metrics',
-    'A node started with `--http ADDRESS` serves these Prometheus metrics at `/metrics`, together with the standard `process_*` and `nodejs_*` metrics. [Monitoring](../guides/monitoring.md) describes the alerts and the dashboard.',
+    'A node started with `--http ADDRESS` serves these Prometheus metrics at `/metrics`, together with the standard `process_*` and `nodejs_*` metrics. [Monitoring](../guides/monitoring.md) has alerts and a dashboard.',
     table(
       ['metric and labels', 'type', 'description'],
       definitions

@@ -32,14 +32,17 @@ long.describe(
       await n1.run('raftline set /app/db mysql');
     }
 
-    async function restoreCluster(file: string): Promise<void> {
-      const restore = new Runbook(GUIDE, 'Restore a cluster').next({ '…': NODES, 'all.ndjson.gz': file });
-      for (const [index, machine] of site.founders.entries())
-        expect(await machine.run(restore.replace('--id n1', `--id n${index + 1}`))).to.match(
-          /revision \d{13,} /,
-        );
-      for (const machine of site.founders) await machine.start();
-      await site.expectCluster([1, 2, 3]);
+    function restoreCluster(file: string): Promise<void> {
+      return Runbook.follow([GUIDE, 'Restore a cluster'], async steps => {
+        const restore = steps.next({ '…': NODES, 'all.ndjson.gz': file });
+        for (const [index, machine] of site.founders.entries())
+          expect(await machine.run(restore.replace('--id n1', `--id n${index + 1}`))).to.match(
+            /revision \d{13,} /,
+          );
+        for (const machine of site.founders) await machine.start();
+        await site.expectCluster([1, 2, 3]);
+        await n1.run(steps.next());
+      });
     }
 
     it('a restored cluster has the keys and the users of the backup', async () => {

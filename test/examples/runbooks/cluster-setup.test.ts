@@ -144,9 +144,7 @@ long.describe(
       await runHeaderOf(file);
       await site.machine(1).run(services.n1.healthcheck.test.slice(1).join(' '));
       await site.machine(1).run(new Runbook('backup-and-restore', 'Take a backup').next());
-      const steps = new Runbook('backup-and-restore', 'Restore a cluster');
-      steps.next();
-      const status = steps.next();
+      const steps = new Runbook('backup-and-restore', 'In Compose or Kubernetes');
       await site.machine(1).run(steps.next());
       const compose = 'docker compose --file examples/deploy/compose.yaml';
       expect(steps.next()).to.equal(`${compose} down --volumes`);
@@ -157,7 +155,8 @@ long.describe(
         await machine.start();
       }
       await site.expectCluster([1, 2, 3]);
-      await site.machine(1).run(status);
+      expect(steps.next()).to.equal(`${compose} up --detach`);
+      await site.machine(1).run(steps.next().replace(`${compose} exec n1 `, ''));
     });
 
     it('the StatefulSet forms a cluster, which a pod with a new volume rejoins', async () => {

@@ -197,7 +197,7 @@ long.describe(
         }));
 
       it('the founder rejoins the original cluster, and its other writes stay readable', () =>
-        follow('the original cluster |', [1, 2, 3], 'pg', async steps => {
+        follow('the original cluster, but', [1, 2, 3], 'pg', async steps => {
           await n2.run(steps.next({ MEMBER: n2.address }));
           const secondData = await n1.wipe();
           await n1.start(withoutNodes(n1.serveCommand, steps.quote('--join MEMBER', { MEMBER: n2.address })));

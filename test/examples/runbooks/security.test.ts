@@ -9,7 +9,6 @@ import { NODES, Runbook, readProjectFile } from './runbook.ts';
 import { ScheduledBackups } from './scheduled-backups.ts';
 
 const GUIDE = 'security';
-const ROTATION = 'Certificate and secret rotation';
 const IDS = ['n1', 'n2', 'n3'];
 
 /** Changes the credential files, and waits until every node has logged the reload. */
@@ -66,7 +65,7 @@ long.describe(
       }));
 
     it('a node that restarts during any step of a secret’s rotation is accepted', () =>
-      Runbook.follow([GUIDE, ROTATION, 'the secret'], async () => {
+      Runbook.follow([GUIDE, 'Rotate the secret'], async () => {
         await site.setUp();
         const n1 = site.machine(1);
         await n1.run(new Runbook(GUIDE, 'Shared secret').next());
@@ -116,11 +115,11 @@ long.describe('the TLS steps of the security guide', function () {
       expect(await n1.run(steps.next(), '{"op":"get","key":"/app/db"}\nquit\n')).to.include('"pg"');
       expect(await n1.run(steps.next())).to.include('pong');
     });
-    await Runbook.follow([GUIDE, ROTATION, 'certificates'], async steps => {
+    await Runbook.follow([GUIDE, 'Renew the certificates'], async steps => {
       await n1.run(steps.next());
       await reloadAfter(() => copyCertificates('certs', IDS));
     });
-    await Runbook.follow([GUIDE, ROTATION, 'the CA'], async steps => {
+    await Runbook.follow([GUIDE, 'Rotate the CA'], async steps => {
       await n1.run(steps.next({ '…': NODES }));
       const [oldCa = '', newCa = ''] = ['certs', 'new-certs'].map(name =>
         readFileSync(`${name}/ca.crt`, 'utf8'),
