@@ -5,7 +5,7 @@
 //	entry, err := db.Get("/app/db")
 //	err = db.Watch(ctx, "/app/", func(update raftline.Update) { fmt.Println(update) })
 //
-// Each request has the fields that PROTOCOL.md lists. Change what you like.
+// Each request has the fields that docs/reference/protocol.md lists. Change what you like.
 package raftline
 
 import (

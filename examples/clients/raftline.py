@@ -8,7 +8,8 @@
     for update in db.watch("/app/"):
         print(update)
 
-Each request has the fields that PROTOCOL.md lists, and each reply is the dict that the node has sent. Change what you like.
+Each request has the fields that docs/reference/protocol.md lists, and each reply is the dict that the node has sent.
+Change what you like.
 """
 
 import itertools

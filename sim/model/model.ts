@@ -70,7 +70,7 @@ export function payloadsOf(write: WriteRequest): string[] {
 }
 
 /**
- * A second implementation of the store, which follows PROTOCOL.md and shares only types with the node. It prefers
+ * A second implementation of the store, which follows the protocol's text and shares only types with the node. It prefers
  * simplicity to speed: it keeps every version of every key, and recounts what the real store tracks incrementally.
  */
 export class Model {

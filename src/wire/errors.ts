@@ -92,7 +92,7 @@ export class RaftlineError extends Error {
     return this.failure.code;
   }
 
-  /** True when the request had no effect, and never will have one. */
+  /** True if the request has not taken effect, and never will. */
   get definite(): boolean {
     return this.failure.definite;
   }

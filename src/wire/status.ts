@@ -55,8 +55,8 @@ export interface Status {
   /** From stage 4: the cluster's feature level. It rises once every member has been upgraded. */
   readonly level?: number;
   /**
-   * Set while an operator holds the feature level to allow a rollback: since when, in milliseconds since the epoch,
-   * and the operations and fields that are rejected until it is released.
+   * Set while an operator holds the feature level to allow a rollback. `since` is in milliseconds since the epoch, and
+   * `refused` lists the operations and fields that are rejected until the hold is released.
    */
   readonly hold?: { readonly since: number; readonly refused: readonly string[] };
   readonly stage: number;

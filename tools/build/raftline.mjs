@@ -70,7 +70,7 @@ async function check() {
     await tool('typescript/bin/tsc', '-p', project);
   await tool('@biomejs/biome/bin/biome', 'ci', '.');
   exitOnFailure(await run(process.execPath, [at('tools/docs/main.ts'), '--check']));
-  // What the compiler does not check: the direction of imports, whether proto/ and PROTOCOL.md describe every operation,
+  // What the compiler does not check: the direction of imports, whether proto/ and the manual describe every operation,
   // whether its traits agree with its fields, whether an older node could get a command that it does not know, whether
   // the simulator generates every command, whether the memory test covers every operation, and whether each mutant still
   // applies.
