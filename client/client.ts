@@ -440,16 +440,17 @@ export class Client implements StoreMethods {
   }
 
   /**
-   * Plans to restore a prefix or a key as it was at a revision or time, and to remove the keys created since. It
-   * rejects with:
+   * Plans to restore a prefix or a key as it was at a revision or time, and to remove the keys created since:
+   *
+   *     const plan = await client.planRollback('/production/', 41);
+   *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });
+   *
+   * It rejects with:
    *
    * - COMPACTED if a version that it needs is no longer retained.
    * - TOO_LARGE if the change does not fit in one revision.
    * - BAD_REQUEST if a base has changed too, so that applications would not get their earlier values. Write
    *   `only:PREFIX` to roll the prefix back anyway.
-   *
-   *     const plan = await client.planRollback('/production/', 41);
-   *     if (await confirm(plan.differences)) await plan.apply({ message: 'undo the new page size' });
    */
   planRollback(keys: KeySelection, when: number | Date, options: PlanOptions = {}): Promise<ReviewablePlan> {
     return withWarnings(planRollback(this, keys, when, options), options);

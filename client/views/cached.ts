@@ -63,8 +63,9 @@ export class Cached {
   }
 
   /**
-   * Resolves when all entries are loaded, from the cluster or the `cacheFile`. Rejects if a node refuses the watch, the
-   * cache is closed, or an explicit `timeout` of the client passes. The timeout counts only once `ready` is accessed.
+   * Resolves when all entries are loaded, from the cluster or the `cacheFile`. Rejects if a node refuses the watch, or
+   * the cache is closed. Without a usable `cacheFile`, it also rejects when an explicit `timeout` of the client has passed
+   * since `ready` was accessed. The cache has then ended, so create a new one.
    */
   get ready(): Promise<void> {
     this.#isReadyAwaited = true;

@@ -92,17 +92,19 @@ describe('the files for deploying a node', () => {
     });
   });
 
-  long.it('systemd accepts the units of a node and of a wrapped command', function () {
+  long.it('systemd accepts the units of a node, of a wrapped command and of a mirror', function () {
     if (spawnSync('systemd-analyze', ['--version']).status !== 0) skip(this, 'needs systemd-analyze');
     const home = mkdtempSync(join(tmpdir(), 'raftline-unit-'));
     try {
-      const [node, wrapped] = [join(home, 'raftline.service'), join(home, 'shop.service')];
-      writeFileSync(node, read('deploy/raftline.service'));
-      writeFileSync(
-        wrapped,
-        /```ini\n([^`]+)```/.exec(readProjectFile('docs/guides/other-languages.md'))?.[1] ?? '',
-      );
-      const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', node, wrapped], {
+      const unitIn = (guide: string) => /```ini\n([^`]+)```/.exec(readProjectFile(`docs/guides/${guide}.md`))?.[1];
+      const units = {
+        'raftline.service': read('deploy/raftline.service'),
+        'shop.service': unitIn('other-languages'),
+        'mirror.service': unitIn('mirroring'),
+      };
+      for (const [name, text = ''] of Object.entries(units)) writeFileSync(join(home, name), text);
+      const paths = Object.keys(units).map(name => join(home, name));
+      const { status, stderr } = spawnSync('systemd-analyze', ['verify', '--man=no', ...paths], {
         encoding: 'utf8',
       });
       expect(stderr).to.equal('');
