@@ -105,10 +105,12 @@ export class Election {
 
   /** A pre-vote promises nothing, so nothing is written. */
   #onPreVoteRequest(from: string, request: RequestVote): void {
-    const { id, role, term } = this.#state;
+    const { id, role, term, log } = this.#state;
     const granted = request.term > term && this.isUpToDate(request);
-    // Two nodes that time out together would both campaign, and split the vote. So the higher id gives way.
-    if (granted && role === 'pre-candidate' && from < id) this.#state.role = 'follower';
+    // Two nodes that time out together would both campaign, and split the vote. So the node with the older log gives
+    // way. If their logs are equal, the higher id does.
+    const hasSameLog = request.lastIndex === log.last.index && request.lastTerm === log.last.term;
+    if (granted && role === 'pre-candidate' && (!hasSameLog || from < id)) this.#state.role = 'follower';
     this.#state.send(from, { type: 'vote', term: granted ? request.term : term, pre: true, granted });
   }
 

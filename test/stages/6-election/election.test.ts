@@ -233,6 +233,19 @@ describe(ourChoice('stage 6: two nodes that time out together'), () => {
     expect(cluster.leaders, 'the nodes that lead').to.deep.equal(['n3']);
   });
 
+  it('a pre-candidate gives way to a higher id only if that node has a newer log', () => {
+    const roleAfter = (lastIndex: number, lastTerm: number) => {
+      const node = start(initialState([1], { term: 2 })).timeOut();
+      node.receive('n3', { ...VOTE_REQUEST, term: 3, pre: true, lastIndex, lastTerm });
+      return node.state.role;
+    };
+    expect({ same: roleAfter(1, 1), longer: roleAfter(2, 1), laterTerm: roleAfter(1, 2) }).to.deep.equal({
+      same: 'pre-candidate',
+      longer: 'follower',
+      laterTerm: 'follower',
+    });
+  });
+
   it('a pre-candidate does not give way to a lower id whose log is behind', () => {
     const node = start(initialState([1], { term: 1 })).timeOut();
     node.receive('n0', { ...VOTE_REQUEST, term: 2, pre: true, lastIndex: 0, lastTerm: 0 });
