@@ -5,6 +5,8 @@
  * - A changed value at a path that no other layer uses needs no merge.
  * - At a path where the top layer of a stack has no data, the stack has the same changes as its base.
  * - Only the remaining paths are merged, from excerpts of the layers.
+ *
+ * These steps compare paths, so a stack with an escaped key is merged as a whole.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -68,7 +70,8 @@ export function diffStacks<Compared extends Stack>(
 
   function diff({ before, after }: Stack): StackDiff {
     // If the stack gains or loses a base, any member may change.
-    if (!isDeepStrictEqual(before.map(prefixOf), after.map(prefixOf))) {
+    const isRebased = !isDeepStrictEqual(before.map(prefixOf), after.map(prefixOf));
+    if (isRebased || [...before, ...after].some(layer => owners.hasEscapedKey(layer))) {
       const mergeWhole = (layers: readonly LayerTexts[]): FlatMembers => mergedMembersOf(layers, parseJson);
       return { changes: diffMembers(mergeWhole(before), mergeWhole(after)), merge: mergeWhole };
     }
@@ -81,9 +84,10 @@ export function diffStacks<Compared extends Stack>(
     return mergedChanges.getOrInsertComputed(JSON.stringify(after.map(prefixOf)), () => {
       const ofBase = sharedChangesOf({ before: before.slice(0, -1), after: after.slice(0, -1) });
       const ofTop = new Excerpts([...before.slice(-1), ...after.slice(-1)].flatMap(pathsIn));
-      const excerpts = new Excerpts(
-        [...sharedPaths, ...ofBase.map(pathOf)].filter(path => ofTop.includes(path)),
-      );
+      const atTop = [...sharedPaths, ...ofBase.map(pathOf)].filter(path => ofTop.includes(path));
+      // The merge replaces the base's changes at the parents of those paths too, so it needs them whole.
+      const around = new Excerpts(atTop);
+      const excerpts = new Excerpts([...atTop, ...ofBase.map(pathOf).filter(path => around.includes(path))]);
       // An excerpt may omit all members of an object that has no outline. The object would then wrongly seem added or
       // removed.
       const isCertain = (change: MemberChange): boolean =>
@@ -126,10 +130,16 @@ const SHARED = Symbol('shared');
 class PathOwners {
   readonly #owners = new Map<string, string | typeof SHARED>();
   readonly #objects = new Set<string>();
+  readonly #layersWithEscapedKey = new Set<string>();
 
   constructor(layers: readonly LayerTexts[]) {
     for (const [texts, prefix] of new Map(layers.map(({ prefix, texts }) => [texts, prefix])))
       this.#add(prefix, texts);
+  }
+
+  /** The path of such a key is not that of its member. For example, the name `/` is stored as `%2F`. */
+  hasEscapedKey({ prefix }: LayerTexts): boolean {
+    return this.#layersWithEscapedKey.has(prefix);
   }
 
   /** Whether a value changes in place, and no other layer has anything at its path, above it or below it. */
@@ -154,6 +164,7 @@ class PathOwners {
       const members = listedPathsIn(path, text);
       if (members === undefined) values.add(path);
       for (const member of members ?? []) listed.add(member);
+      if ([path, ...(members ?? [])].some(one => one.includes('%'))) this.#layersWithEscapedKey.add(prefix);
     }
     for (const path of listed)
       this.#owners.set(path, (this.#owners.get(path) ?? prefix) === prefix ? prefix : SHARED);

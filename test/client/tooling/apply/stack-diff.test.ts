@@ -61,14 +61,15 @@ const withoutOutlines = ({ prefix, texts }: LayerTexts): LayerTexts => ({
   texts: new Map([...texts].filter(([key, text]) => !isOutline(key, text))),
 });
 
+function writtenLayerOf(before: LayerTexts, after: LayerTexts) {
+  const membersOf = ({ prefix, texts }: LayerTexts) => flatMembersOf(prefix, texts, parsePlainJson);
+  const changes = diffMembers(membersOf(before), membersOf(after));
+  return { prefix: before.prefix, texts: { before: before.texts, after: after.texts }, changes };
+}
+
 /** Compares each layer of a chain over its bases. */
 function diffChain(before: readonly LayerTexts[], after: readonly LayerTexts[]) {
-  const membersOf = ({ prefix, texts }: LayerTexts) => flatMembersOf(prefix, texts, parsePlainJson);
-  const written = before.map((old, index) => {
-    const next = after[index] as LayerTexts;
-    const changes = diffMembers(membersOf(old), membersOf(next));
-    return { prefix: old.prefix, texts: { before: old.texts, after: next.texts }, changes };
-  });
+  const written = before.map((old, index) => writtenLayerOf(old, after[index] as LayerTexts));
   const stacks = before.map((_, top) => ({
     before: before.slice(0, top + 1),
     after: after.slice(0, top + 1),
@@ -123,6 +124,30 @@ describe('the diff of a layer over its bases', () => {
     expectChangesOfWholeMerge(
       layersOf([{}, { db: { port: 1 } }]),
       layersOf([{ db: { host: 'pg' } }, { db: { port: 1, pool: {} } }]),
+    );
+  });
+
+  it("has a base's new empty section, which another layer over that base fills", () => {
+    const names = ['/common/', '/production/', '/staging/'];
+    const layers = (...documents: Document[]) =>
+      documents.map((one, index) => layerOf(names[index] ?? '', one));
+    const [common, production, staging] = layers({ a: 1 }, { a: 2 }, { a: 3 }) as LayerTexts[];
+    const [nextCommon, nextProduction] = layers({ a: 1, routes: {} }, { a: 2, routes: { '/': 'home' } });
+    const written = [writtenLayerOf(common, nextCommon), writtenLayerOf(production, nextProduction)];
+    const stacks = [
+      { before: [common, production], after: [nextCommon, nextProduction] },
+      { before: [common, staging], after: [nextCommon, staging] },
+    ];
+    const [, ofStaging] = diffStacks(stacks, written, parsePlainJson);
+    expect(linesOf(ofStaging?.changes ?? [])).to.deep.equal(['routes: undefined -> {}']);
+  });
+
+  it('has the change of a member with the name "/", once', () => {
+    const chain = (page: string) => layersOf([{ routes: { '/': page }, port: page }, { port: 1 }]);
+    expectChangesOfWholeMerge(chain('old'), chain('new'));
+    expectChangesOfWholeMerge(
+      layersOf([{ port: 1 }, {}]),
+      layersOf([{ port: 1, routes: { '/': 'new' } }, {}]),
     );
   });
 
