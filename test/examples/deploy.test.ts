@@ -1,13 +1,27 @@
-import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { execFile, spawnSync } from 'node:child_process';
+import {
+  globSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { parseAllDocuments } from 'yaml';
 import { serve } from '../../cli/commands/nodes/serve.ts';
 import { envVariableFor, withSettings } from '../../cli/commands/nodes/settings.ts';
+import { freePorts } from '../../tools/shared/free-ports.ts';
 import { long } from '../shared/long.ts';
 import { startNode } from '../shared/nodes.ts';
+import { PROGRAM } from '../shared/program.ts';
+import { makeScratchDirectory } from '../shared/scratch.ts';
 import { skip } from '../shared/skip.ts';
 import { Runbook, readProjectFile } from './runbooks/runbook.ts';
 
@@ -54,10 +68,39 @@ describe('the files for deploying a node', () => {
   });
 
   it('the image fills the compile cache as the user, and with the options, that its containers have', () => {
-    const instructions = read('deploy/Dockerfile').match(
-      /^(USER|ENV NODE_OPTIONS|RUN(?=.* raftline \$command))/gm,
-    );
+    const instructions = read('deploy/Dockerfile').match(/^(USER|ENV NODE_OPTIONS|RUN(?= <<))/gm);
     expect(instructions).to.deep.equal(['USER', 'ENV NODE_OPTIONS', 'RUN']);
+  });
+
+  long.it("the image's script leaves only a complete cache, which later commands accept", async () => {
+    const home = makeScratchDirectory();
+    try {
+      const [port] = await freePorts(1);
+      const address = `127.0.0.1:${port}`;
+      const [, script = ''] = /^RUN <<'END'\n(.*?)^END$/ms.exec(read('deploy/Dockerfile')) ?? [];
+      const [bin, temporary] = [join(home, 'bin'), join(home, 'tmp')];
+      for (const path of [bin, temporary]) mkdirSync(path);
+      symlinkSync(PROGRAM, join(bin, 'raftline'));
+      const env = {
+        PATH: `${bin}:${process.env.PATH}`,
+        TMPDIR: temporary,
+        RAFTLINE_ADDRESS: address,
+        RAFTLINE_DATA: join(home, 'data'),
+      };
+      const run = (commands: string) => promisify(execFile)('sh', ['-c', commands], { env });
+      await run(script.replace('127.0.0.1:7001', address));
+      const cache = `raftline-compile-cache-${process.getuid?.()}`;
+      expect(readdirSync(temporary)).to.deep.equal([cache]);
+
+      const writeTimes = () =>
+        globSync(join(temporary, cache, '*.code')).map(file => [file, statSync(file).mtimeMs]);
+      const filled = writeTimes();
+      expect(filled).not.to.deep.equal([]);
+      await run('for command in env render apply; do raftline $command --help; done');
+      expect(writeTimes(), 'the entries of the cache').to.deep.equal(filled);
+    } finally {
+      rmSync(home, { recursive: true });
+    }
   });
 
   it('the pod meets the Pod Security level "restricted", and requests all the memory that it may use', () => {
@@ -96,7 +139,8 @@ describe('the files for deploying a node', () => {
     if (spawnSync('systemd-analyze', ['--version']).status !== 0) skip(this, 'needs systemd-analyze');
     const home = mkdtempSync(join(tmpdir(), 'raftline-unit-'));
     try {
-      const unitIn = (guide: string) => /```ini\n([^`]+)```/.exec(readProjectFile(`docs/guides/${guide}.md`))?.[1];
+      const unitIn = (guide: string) =>
+        /```ini\n([^`]+)```/.exec(readProjectFile(`docs/guides/${guide}.md`))?.[1];
       const units = {
         'raftline.service': read('deploy/raftline.service'),
         'shop.service': unitIn('other-languages'),
