@@ -1,4 +1,5 @@
 /* A chain of layers that `apply` deploys, and the questions about the environment at its top. */
+import assert from 'node:assert/strict';
 import { stringify as toYaml } from 'yaml';
 import type { Row } from '../row.ts';
 import { documentOf, expectLastLeaf, rowsOf, SCHEMA, type Scene } from './document-scene.ts';
@@ -81,6 +82,9 @@ export const ENVIRONMENT_ROWS: readonly Row[] = [
   rowsOf('cli', 'rollback of an environment that stops', ['keys', 'layers'], async scene => {
     const chain = new Chain(scene);
     const rev = await deployTwice(chain);
-    return () => scene.store.run(['rollback', chain.top, '--rev', rev, '--yes'], { status: 2 });
+    return async () => {
+      const { stderr } = await scene.store.run(['rollback', chain.top, '--rev', rev, '--yes'], { status: 2 });
+      assert.match(stderr, /To restore (them|those values)/);
+    };
   }),
 ].flat();
