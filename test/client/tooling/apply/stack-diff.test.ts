@@ -128,11 +128,11 @@ describe('the diff of a layer over its bases', () => {
   });
 
   it("has a base's new empty section, which another layer over that base fills", () => {
-    const names = ['/common/', '/production/', '/staging/'];
-    const layers = (...documents: Document[]) =>
-      documents.map((one, index) => layerOf(names[index] ?? '', one));
-    const [common, production, staging] = layers({ a: 1 }, { a: 2 }, { a: 3 }) as LayerTexts[];
-    const [nextCommon, nextProduction] = layers({ a: 1, routes: {} }, { a: 2, routes: { '/': 'home' } });
+    const common = layerOf('/common/', { a: 1 });
+    const production = layerOf('/production/', { a: 2 });
+    const staging = layerOf('/staging/', { a: 3 });
+    const nextCommon = layerOf('/common/', { a: 1, routes: {} });
+    const nextProduction = layerOf('/production/', { a: 2, routes: { '/': 'home' } });
     const written = [writtenLayerOf(common, nextCommon), writtenLayerOf(production, nextProduction)];
     const stacks = [
       { before: [common, production], after: [nextCommon, nextProduction] },
