@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { get, set } from '../../cli/commands/keys/keys.ts';
@@ -114,14 +115,16 @@ describe('the reference generator', () => {
     expect(() => cliPage([get], new Map([['gte', 'Reads.']]))).to.throw('"gte", which is not a command');
   });
 
-  slow.it('the limits reference has every limit, in its unit and without the remarks for maintainers', () => {
+  slow.it('the limits reference has every public limit, in its unit and without further remarks', () => {
     const text = limitsPage().join('\n');
     const names = Object.entries(limits).flatMap(([name, value]) =>
       typeof value === 'number' ? [name] : Object.keys(value).map(member => `${name}.${member}`),
     );
-    expect(text.match(/\| \d[^|]* \|$/gm)).to.have.length(names.length);
+    const source = readFileSync(join(import.meta.dirname, '../../src/wire/limits.ts'), 'utf8');
+    const internalCount = source.split('@internal').length - 1;
+    expect(text.match(/\| \d[^|]* \|$/gm)).to.have.length(names.length - internalCount);
     expect(text).to.include('| Leases in one `renew` | 1,000 |');
-    for (const cells of ['comments | 256 KiB |', 'bootstraps | 400 ms |', 'full | 65% |'])
+    for (const cells of ['comments | 256 KiB |', 'release all clients | 5 s |', 'full | 65% |'])
       expect(text).to.include(cells);
   });
 
