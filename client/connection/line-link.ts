@@ -48,6 +48,8 @@ export class LineLink implements Link {
   /** The client has closed the connection. Further lines are ignored. */
   #isDestroyed = false;
   #closeReason: CloseReason | undefined;
+  /** The error with which the node has rejected the whole connection, without reading any request. */
+  #rejection: { readonly reply: Reply; readonly line: string } | undefined;
 
   /** With a `login`, the link logs in before it sends a call. */
   constructor(platform: Platform, address: DialledAddress, owner: LinkOwner, login?: Login, tls?: ClientTls) {
@@ -184,12 +186,9 @@ export class LineLink implements Link {
         this.#closeReason ??= { summary: 'closed the connection', detail: String(message) };
         return;
       }
-      // The node has rejected the whole connection without reading any request.
       if (code === 'TLS_REQUIRED' || code === 'UNAUTHENTICATED') {
-        for (const [sentId, call] of [...this.inFlight]) {
-          this.inFlight.delete(sentId);
-          this.#owner.onReply(this, call, reply, line);
-        }
+        this.#rejection = { reply, line };
+        this.#rejectPendingCalls();
       }
       this.#destroy({ summary: 'could not parse a request', detail: String(message) });
       return;
@@ -203,6 +202,16 @@ export class LineLink implements Link {
     if (call === undefined) return;
     if (!reply.ok) reply = { ok: false, error: this.#handleError(reply.error, id as number) };
     this.#owner.onReply(this, call, reply, line);
+  }
+
+  /** If the node has rejected the connection, that error is the reply to every pending call. */
+  #rejectPendingCalls(): void {
+    if (this.#rejection === undefined) return;
+    const { reply, line } = this.#rejection;
+    for (const [id, call] of [...this.inFlight]) {
+      this.inFlight.delete(id);
+      this.#owner.onReply(this, call, reply, line);
+    }
   }
 
   /** Handles a message of a watch stream, which the client may have just closed. */
@@ -225,6 +234,8 @@ export class LineLink implements Link {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#login?.stop();
+    // Writes that waited for the reply to a probe were sent after the rejection had arrived.
+    this.#rejectPendingCalls();
     this.#owner.onClose(this, this.#closeReason ?? { summary: 'closed the connection' });
   }
 }

@@ -95,6 +95,18 @@ slow.describe('a client over TLS', () => {
     expect(await rejectionOf(`raftlines://${node.address}`, { ca })).to.include({ code: 'UNAUTHENTICATED' });
   });
 
+  it('a write that cannot be retried gets that error too, and not an unknown outcome', async () => {
+    for (const [address, options, code] of [
+      [node.address, {}, 'TLS_REQUIRED'],
+      [`raftlines://${node.address}`, { tls: { ca: pem().ca } }, 'UNAUTHENTICATED'],
+    ] as const) {
+      const client = connect(address, { ...options, session: false, timeout: 60_000 });
+      const error = await client.add('/count', 1).catch(error => error);
+      await client.close();
+      expect(error).to.include({ code, definite: true });
+    }
+  });
+
   it('certificates may be in UTF-16, and invalid ones are rejected before connecting', async () => {
     const { ca, cert, key } = pem();
     const utf16 = (text: Buffer) => Buffer.from(`\ufeff${text}`, 'utf16le');
