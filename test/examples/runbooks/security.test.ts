@@ -35,7 +35,8 @@ long.describe(
       await Runbook.follow([GUIDE, 'Users and roles (RBAC)'], async steps => {
         await site.enableAccessControl(steps);
         n1.write('password', 'first\n');
-        for (const _ of ['export', 'role', 'user']) await n1.run(steps.next());
+        for (const _ of ['export', 'role']) await n1.run(steps.next());
+        await n1.run(steps.next(), 'first');
         expect(await n1.run(steps.next())).to.include('web-server');
         expect(await n1.run(steps.next())).to.include('/locks/web/');
         await n1.run(steps.next());
