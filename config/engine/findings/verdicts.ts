@@ -58,7 +58,8 @@ export const VERDICTS: Readonly<Record<(PlanFinding | ReadFinding)['code'], Verd
   'rollback-keeps-secret': 'note',
   'rollback-unchecked': 'warn',
   'other-base': 'refuse',
-  'breaks-schema': 'confirm',
+  // `--yes` skips this check. The refusal does not advise that, since the node rejects most such writes too.
+  'breaks-schema': 'refuse',
   overridden: 'note',
   'base-missing': 'refuse',
   'base-cycle': 'refuse',

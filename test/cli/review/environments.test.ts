@@ -55,6 +55,12 @@ describe(
         await passes('remove', '/prod/db/host', '--yes');
       });
 
+      it('in set, without advising --yes for a value that the node would reject too', async () => {
+        const { err } = await cluster.run('set', '/prod/size', '500');
+        expect(err).to.include('must be <= 100').and.not.to.include('--yes');
+        await refuses('must be <= 100', 'set', '/prod/size', '500', '--yes');
+      });
+
       const WRITERS: Record<string, () => string[] | Promise<string[]>> = {
         'remove of a base': () => ['remove', '/common/size'],
         txn: () => ['txn', removal('/common/size')],
