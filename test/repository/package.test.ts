@@ -271,6 +271,11 @@ long.describe('the package', function () {
       expect(notices).to.match(new RegExp(`^${name} [\\d.]+\n\n(.|\n){0,200}Copyright`, 'm'));
   });
 
+  it('the package has the licence of the library in the page of the lab', () => {
+    const notices = join(project, 'node_modules/raftline/dist/page/THIRD-PARTY-NOTICES.txt');
+    expect(readFileSync(notices, 'utf8')).to.match(/^sorted-btree [\d.]+\n\n[^]{0,200}Copyright/m);
+  });
+
   it('the package has the licence of each library that is bundled for the commands', () => {
     const notices = readFileSync(
       join(project, 'node_modules/raftline/dist/packages/THIRD-PARTY-NOTICES.txt'),

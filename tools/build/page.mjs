@@ -1,6 +1,7 @@
 // Bundles the web page (lab/web/page), and adds its HTML, the stage READMEs and the scenarios.
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join, posix, relative, sep } from 'node:path';
+import { NOTICES_BANNER, writeNotices } from './notices.mjs';
 
 const PAGE = 'lab/web/page';
 /** The address by which the lessons link to the page. */
@@ -53,6 +54,7 @@ export async function buildPage(root, page = join(root, 'dist', 'page'), replace
   };
   write('lab/web/page/page.css', readFileSync(join(root, 'lab', 'web', 'page', 'page.css')));
   for (const { path, text } of outputFiles) write(`${PAGE}/${basename(path)}`, text);
+  writeNotices(root, Object.keys(inputs), page);
   // The page shows the line of a chapter that made a decision.
   for (const file of Object.keys(inputs).filter(file => file.startsWith('stages/')))
     write(`${file}.txt`, replaced[file] ?? readFileSync(join(root, file)));
@@ -142,6 +144,7 @@ async function bundlePage(root, output, replaced) {
     sourcemap: true,
     metafile: true,
     write: false,
+    banner: { js: NOTICES_BANNER },
     alias: Object.fromEntries(REPLACED_MODULES.map(name => [name, `./${PAGE}/node-globals.ts`])),
     inject: [`./${PAGE}/node-globals.ts`],
     plugins: [inlineVersion, replaceSources],
