@@ -273,7 +273,7 @@ long.describe('the package', function () {
 
   it('the package has the licence of the library in the page of the lab', () => {
     const notices = join(project, 'node_modules/raftline/dist/page/THIRD-PARTY-NOTICES.txt');
-    expect(readFileSync(notices, 'utf8')).to.match(/^sorted-btree [\d.]+\n\n[^]{0,200}Copyright/m);
+    expect(readFileSync(notices, 'utf8')).to.match(/^sorted-btree [\d.]+\n\n.{0,200}Copyright/ms);
   });
 
   it('the package has the licence of each library that is bundled for the commands', () => {
