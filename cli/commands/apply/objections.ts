@@ -22,7 +22,7 @@ export function settleObjections({ flags }: ApplyInvocation, objections: readonl
     return true;
   }
   const remedies = [...new Set(standing.map(({ remedy }) => remedy))].join('; ');
-  const effect = standing.some(({ undoes }) => undoes) ? ' to undo them' : '';
+  const effect = standing.some(({ undoes }) => undoes) ? ' to undo the changes above' : '';
   printError(`apply: nothing was written; ${remedies}, or add ${flagsFor(standing)}${effect}`);
   return false;
 }

@@ -149,9 +149,9 @@ describe(
         await deploy(2);
         await cluster.run('set', '/app/extra', 'emergency');
         git('checkout', 'old');
-        await repo.expectNoWrite(1, 'or add --ignore-history --overwrite to undo them');
-        await repo.expectNoWrite(1, 'or add --ignore-history to undo them', '--overwrite');
-        await repo.expectNoWrite(1, 'or add --overwrite to undo them', '--ignore-history');
+        await repo.expectNoWrite(1, 'or add --ignore-history --overwrite to undo the changes above');
+        await repo.expectNoWrite(1, 'or add --ignore-history to undo the changes above', '--overwrite');
+        await repo.expectNoWrite(1, 'or add --overwrite to undo the changes above', '--ignore-history');
         await repo.overwrite('--ignore-history');
       });
 
@@ -160,7 +160,7 @@ describe(
         commit(2);
         await repo.overwrite();
         git('checkout', 'old');
-        await repo.expectNoWrite(1, 'or add --ignore-history to undo them', '--overwrite');
+        await repo.expectNoWrite(1, 'or add --ignore-history to undo the changes above', '--overwrite');
       });
 
       long.it('stops a newer commit on an old branch, even if it changes only the policy', async () => {
