@@ -10,12 +10,14 @@ const STACK_KIBIBYTES = 4_096;
 const SCRIPT = `
   const { source, flags, text, timeouts } = JSON.parse(fs.readFileSync(0, 'utf8'));
   const context = vm.createContext({ expression: new RegExp(source, flags), text });
+  // A timeout that expires during the compilation replaces the compiler's error, so the context keeps that error.
+  const match = 'try { expression.test(text) } catch (error) { failure = error; throw error }';
   for (const timeout of timeouts) {
     try {
-      console.log(String(vm.runInContext('expression.test(text)', context, { timeout })));
+      console.log(String(vm.runInContext(match, context, { timeout })));
       break;
-    } catch (error) {
-      if (error.name === 'SyntaxError') throw error; // V8 cannot compile it
+    } catch {
+      if (context.failure?.name === 'SyntaxError') throw context.failure; // V8 cannot compile it
     }
   }`;
 

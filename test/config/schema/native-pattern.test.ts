@@ -71,9 +71,11 @@ long.describe("a pattern that needs JavaScript's own engine", function () {
 
   full.it('a pattern that V8 cannot compile is too expensive, and is tried only twice', () => {
     const output = outputOf(`
+      const { IsolatedPattern } = await import(${urlOf('config/schema/isolated-pattern')});
       const { mock } = await import('node:test');
       const spawned = mock.method(process.getBuiltinModule('node:child_process'), 'spawnSync').mock;
-      const pattern = new Pattern('(?=a'.repeat(100_000) + ')'.repeat(100_000));
+      // At this size, V8 takes longer to give up than the longest timeout of a match.
+      const pattern = new IsolatedPattern('(?=a'.repeat(1_000_000) + ')'.repeat(1_000_000), 'u');
       console.log(...new Set([...'abc'].map(text => outcomeOf(pattern, text))), String(spawned.callCount()));`);
     expect(output).to.equal('TooExpensiveError 2');
   });
