@@ -246,6 +246,14 @@ describe(ourChoice('stage 6: two nodes that time out together'), () => {
     });
   });
 
+  it('a candidate grants a pre-vote to a lower id, but goes on with its own election', () => {
+    const node = start(initialState([1], { term: 1 })).campaign();
+    const { index: lastIndex, term: lastTerm } = node.state.log.last;
+    node.receive('n0', { ...VOTE_REQUEST, term: 3, pre: true, lastIndex, lastTerm });
+    expect(node.sent('vote').at(-1), 'the reply').to.include({ pre: true, granted: true });
+    expect(node.state, 'the state of n1').to.include({ role: 'candidate', term: 2 });
+  });
+
   it('a pre-candidate does not give way to a lower id whose log is behind', () => {
     const node = start(initialState([1], { term: 1 })).timeOut();
     node.receive('n0', { ...VOTE_REQUEST, term: 2, pre: true, lastIndex: 0, lastTerm: 0 });
